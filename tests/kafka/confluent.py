@@ -64,7 +64,9 @@ done(alter("retention.ms", "3600000"))
 assert settings("topic", "parcels")["retention.ms"] == "3600000"
 done(alter("retention.ms", None, AlterConfigOpType.DELETE))
 assert settings("topic", "parcels")["retention.ms"] == "604800000"
-refused(KafkaError.INVALID_CONFIG, alter("min.insync.replicas", "3"))
+refused(KafkaError.INVALID_CONFIG, alter("min.insync.replicas", "4"))
+done(alter("min.insync.replicas", "3"))
+assert settings("topic", "parcels")["min.insync.replicas"] == "3"
 done(admin.create_partitions([NewPartitions("parcels", 4)]))
 described = done(admin.describe_topics(TopicCollection(["parcels"])))["parcels"]
 assert len(described.partitions) == 4

@@ -59,6 +59,9 @@ impl ReadHandler for Services {
                 Request::Select(select) => return self.log.serve_select(&reading, &select).await,
                 Request::Positions(query) => return Log::serve_positions(&reading, &query).await,
                 Request::Attach(attach) => return self.log.serve_attach(&reading, attach).await,
+                Request::Replicated { replicas, wait_ms } => {
+                    return Log::serve_replicated(&reading, replicas, wait_ms).await;
+                }
                 Request::FeedPauses(query) => {
                     return self.feeds.serve_pauses(&reading, &query).await;
                 }

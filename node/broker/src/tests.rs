@@ -44,6 +44,7 @@ mod groups;
 mod health;
 mod history;
 mod idle;
+mod in_sync;
 mod inspection;
 mod isolation;
 mod last_backup;

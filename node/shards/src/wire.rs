@@ -147,6 +147,15 @@ pub enum Request {
         #[n(1)]
         digest: u64,
     },
+    /// Wait until this many replicas have all entries that are committed now. Requires the feature
+    /// level `IN_SYNC_REPLICAS`.
+    #[n(40)]
+    Replicated {
+        #[n(0)]
+        replicas: u32,
+        #[n(1)]
+        wait_ms: u32,
+    },
 }
 
 impl Request {
@@ -157,7 +166,7 @@ impl Request {
             Self::Fetch(fetch) => fetch.wait_ms,
             Self::Receive(receive) => receive.wait_ms,
             Self::Select(select) => select.wait_ms,
-            Self::ReadEvents { wait_ms, .. } => *wait_ms,
+            Self::ReadEvents { wait_ms, .. } | Self::Replicated { wait_ms, .. } => *wait_ms,
             Self::Offsets(_)
             | Self::Sizes(_)
             | Self::Peek(_)
@@ -186,7 +195,9 @@ impl Request {
             Self::Fetch(fetch) => fetch.wait_ms = wait_ms,
             Self::Receive(receive) => receive.wait_ms = wait_ms,
             Self::Select(select) => select.wait_ms = wait_ms,
-            Self::ReadEvents { wait_ms: own, .. } => *own = wait_ms,
+            Self::ReadEvents { wait_ms: own, .. } | Self::Replicated { wait_ms: own, .. } => {
+                *own = wait_ms;
+            }
             Self::Offsets(_)
             | Self::Sizes(_)
             | Self::Peek(_)
@@ -374,6 +385,9 @@ pub enum Response {
         #[n(0)]
         released: u64,
     },
+    /// The result of [`Request::Replicated`]: whether enough replicas have the entries.
+    #[n(40)]
+    Replicated(#[n(0)] bool),
 }
 
 /// One partition's part of [`Response::Fetched`].

@@ -54,6 +54,35 @@ impl Shard {
         self.barrier(false).await
     }
 
+    /// Waits until `replicas` replicas have synced the log up to `index`, which this leader must
+    /// have applied. Other replicas count only if they vote. May wait forever, so use a timeout.
+    ///
+    /// # Errors
+    /// This replica is not the leader, or has stopped.
+    pub async fn wait_stored(&self, index: LogIndex, replicas: usize) -> Result<(), ReadError> {
+        let mut receiver = self.0.raft.metrics();
+        loop {
+            let followers = {
+                let metrics = receiver.borrow_watched();
+                let Some(matched) = &metrics.replication else {
+                    return Err(ReadError::NotLeader { leader: None });
+                };
+                let voters = metrics.membership_config.membership().voter_ids();
+                let others = voters.filter(|id| *id != self.0.replica.0);
+                others
+                    .filter_map(|id| matched.get(&id)?.as_ref())
+                    .filter(|last| last.index >= index.0)
+                    .count()
+            };
+            if 1 + followers >= replicas {
+                return Ok(());
+            }
+            if receiver.changed().await.is_err() {
+                return Err(ReadError::Stopped);
+            }
+        }
+    }
+
     /// Boxed, because the future exceeds the compiler's recursion limit when nested in a request.
     fn barrier(&self, is_local: bool) -> BoxFuture<'_, Result<LogIndex, ReadError>> {
         Box::pin(self.barrier_unboxed(is_local))
@@ -109,5 +138,26 @@ impl Shard {
                 Err(ReadError::NoQuorum)
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use crate::tests::cluster::Cluster;
+
+    #[tokio::test]
+    async fn a_committed_entry_is_stored_on_all_replicas_only_when_the_last_has_it() {
+        let mut cluster = Cluster::new(Cluster::options()).await;
+        let leader = cluster.shard(0);
+        cluster.crash(2).await;
+        cluster.store(0..1, 100).await;
+        let index = leader.read_barrier().await.unwrap();
+        leader.wait_stored(index, 2).await.unwrap();
+        assert!(leader.wait_stored(index, 3).now_or_never().is_none());
+        assert!(cluster.shard(1).wait_stored(index, 1).await.is_err(), "not the leader");
+        cluster.start(2).await;
+        leader.wait_stored(index, 3).await.unwrap();
     }
 }

@@ -78,7 +78,7 @@ impl Session {
             false => {
                 check_transactional(self.caller.protocol, &request)?;
                 spans = spans::produce(self.caller.protocol, &request.partitions);
-                self.services.log.produce(request, semantics).map(Some)
+                self.services.log.produce(request, semantics, &|| self.lagging_replicas()).map(Some)
             }
         });
         let pending = pending.inspect_err(|error| {

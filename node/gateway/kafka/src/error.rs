@@ -70,6 +70,9 @@ pub(crate) fn code(error: &Error, resource: ResourceKind) -> ResponseError {
             Code::NO_QUORUM | Code::SHARD_HALTED => ResponseError::NotEnoughReplicas,
             _ => ResponseError::NotLeaderOrFollower,
         },
+        Kind::Unknown if error.code == Code::NO_QUORUM => {
+            ResponseError::NotEnoughReplicasAfterAppend
+        }
         Kind::Unknown => ResponseError::RequestTimedOut,
         Kind::Internal => ResponseError::UnknownServerError,
     }
@@ -118,6 +121,8 @@ mod tests {
         assert_eq!(kafka_code(Kind::NotFound, Code::OFFSET_OUT_OF_RANGE), 1);
         assert_eq!(kafka_code(Kind::Conflict, rejection::UNKNOWN_PRODUCER), 59);
         assert_eq!(kafka_code(Kind::Conflict, Code::BATCH_LOST), 2);
+        assert_eq!(kafka_code(Kind::Unavailable, Code::NO_QUORUM), 19);
+        assert_eq!(kafka_code(Kind::Unknown, Code::NO_QUORUM), 20);
         assert_eq!(kafka_code(Kind::Denied, Code::NOT_AUTHENTICATED), 58);
     }
 }

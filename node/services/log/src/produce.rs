@@ -3,6 +3,7 @@
 
 mod batcher;
 mod check;
+mod in_sync;
 mod invalid;
 mod semantics;
 
@@ -27,7 +28,10 @@ use tokio::time::Instant;
 
 pub(crate) use self::batcher::Batcher;
 use self::batcher::{CoalescedWrite, InFlightGuard, SmallWrite};
+pub use self::in_sync::LaggingReplicas;
+use self::in_sync::Requirement;
 pub use self::invalid::RecordFault;
+use self::semantics::KafkaLimits;
 pub use self::semantics::{Resumption, Semantics};
 use crate::Log;
 pub use kontiki_shards::batch::Record;
@@ -43,6 +47,8 @@ pub enum Acks {
     /// The write is acknowledged once a quorum has it on disk.
     #[default]
     Quorum,
+    /// Kafka's `acks=all`: like `Quorum`, but at least the topic's `min.insync.replicas` have it.
+    InSync,
 }
 
 /// The durability that a produce response guarantees.
@@ -130,19 +136,27 @@ impl Log {
         self: &Arc<Self>,
         request: Request,
         semantics: Semantics,
+        lagging: LaggingReplicas<'_>,
     ) -> Result<impl Future<Output = Vec<Result<ProduceAck, Error>>> + Send + use<>, Error> {
         let log = Arc::clone(self);
         let started = Instant::now();
         let share = log.admit(&request)?;
         let Request { acks, timeout, routing, partitions } = request;
         let deadline = started + timeout;
-        let written: Vec<PartitionWrite> = partitions
-            .into_iter()
-            .map(|records| log.write(records, acks, routing, deadline, semantics))
-            .collect();
+        let options = WriteOptions { acks, routing, deadline, semantics, lagging };
+        let written: Vec<PartitionWrite> =
+            partitions.into_iter().map(|records| log.write(records, options)).collect();
+        let required = written.iter().enumerate();
+        let required: Vec<(usize, Requirement)> =
+            required.filter_map(|(at, write)| Some((at, write.requirement()?))).collect();
         Ok(async move {
-            let _share = share;
-            let results = join_all(written.into_iter().map(|write| write.outcome(deadline))).await;
+            let mut results =
+                join_all(written.into_iter().map(|write| write.outcome(deadline))).await;
+            // Other topics need the write budget while this request waits for a slow replica.
+            drop(share);
+            if !required.is_empty() {
+                Box::pin(log.wait_replicated(required, &mut results, deadline)).await;
+            }
             log.metrics.produce_seconds.observe(started.elapsed().as_secs_f64());
             let failures = results.iter().filter(|result| result.is_err()).count();
             log.metrics.produce_failures.inc_by(failures as u64);
@@ -167,7 +181,7 @@ impl Log {
         let requires_keys = settings.cleanup_policy.compacts();
         data.sanitize_records()?;
         let (header, built) = self.checked_batch(
-            location.topic,
+            KafkaLimits::default(),
             data,
             &settings,
             requires_keys,
@@ -205,13 +219,10 @@ impl Log {
     fn write(
         self: &Arc<Self>,
         records: PartitionRecords,
-        acks: Acks,
-        routing: Routing,
-        deadline: Instant,
-        semantics: Semantics,
+        options: WriteOptions<'_>,
     ) -> PartitionWrite {
         let name = PartitionName { topic: records.topic, number: records.partition };
-        let written = self.begin_write(&name, records.data, acks, routing, deadline, semantics);
+        let written = self.begin_write(&name, records.data, options);
         written.unwrap_or_else(PartitionWrite::Rejected)
     }
 
@@ -219,11 +230,9 @@ impl Log {
         self: &Arc<Self>,
         name: &PartitionName,
         mut data: Data,
-        acks: Acks,
-        routing: Routing,
-        deadline: Instant,
-        semantics: Semantics,
+        options: WriteOptions<'_>,
     ) -> Result<PartitionWrite, Error> {
+        let WriteOptions { acks, routing, deadline, semantics, lagging } = options;
         let location = self.node.catalog.locate(&name.topic, name.number)?;
         let settings = self.node.catalog.settings_of(location.topic);
         let with_partition = |error: Error| error.about(name);
@@ -239,20 +248,20 @@ impl Log {
         }
         self.flush(location.partition);
         let requires_keys = settings.cleanup_policy.compacts();
-        let batch = self.checked_batch(
-            location.topic,
-            data,
-            &settings,
-            requires_keys,
-            validated,
-            semantics,
-        );
+        let kafka = match semantics {
+            Semantics::Native => KafkaLimits::default(),
+            Semantics::Kafka | Semantics::KafkaResuming => self.kafka_limits(location.topic),
+        };
+        let in_sync_min = if acks == Acks::InSync { kafka.in_sync_min } else { 0 };
+        let required =
+            self.check_in_sync(location.shard, in_sync_min, lagging).map_err(with_partition)?;
+        let batch = self.checked_batch(kafka, data, &settings, requires_keys, validated, semantics);
         let batch = batch.map_err(with_partition)?;
         let ack = match acks {
             Acks::None => Ack::Accepted,
             // Even with `Acks::Leader`, wait until the state machine has applied the batch, because
             // it can still reject it.
-            Acks::Leader | Acks::Quorum => Ack::Applied,
+            Acks::Leader | Acks::Quorum | Acks::InSync => Ack::Applied,
         };
         let proposed = self.propose_batch(
             location,
@@ -261,7 +270,8 @@ impl Log {
             ProposeOptions { ack, routing, ..ProposeOptions::applied_by(deadline) },
             semantics,
         );
-        Ok(PartitionWrite::InFlight { proposed, acks, semantics, name: name.clone(), _guard: None })
+        let name = name.clone();
+        Ok(PartitionWrite::InFlight { proposed, acks, semantics, name, required, _guard: None })
     }
 
     fn propose_set(
@@ -277,7 +287,7 @@ impl Log {
         // fail all the coalesced writes if the settings have changed since.
         let semantics = Semantics::Native;
         let batch = self.checked_batch(
-            location.topic,
+            KafkaLimits::default(),
             Data::Records(set),
             settings,
             false,
@@ -291,6 +301,7 @@ impl Log {
             acks: Acks::Quorum,
             semantics,
             name,
+            required: None,
             _guard: guard,
         })
     }
@@ -345,6 +356,16 @@ impl Data {
     }
 }
 
+/// The parameters that all partitions of a produce request share.
+#[derive(Clone, Copy)]
+struct WriteOptions<'a> {
+    acks: Acks,
+    routing: Routing,
+    deadline: Instant,
+    semantics: Semantics,
+    lagging: LaggingReplicas<'a>,
+}
+
 /// A topic name and partition number, for error messages.
 #[derive(Debug, Clone)]
 struct PartitionName {
@@ -366,12 +387,17 @@ enum PartitionWrite {
         acks: Acks,
         semantics: Semantics,
         name: PartitionName,
+        required: Option<Requirement>,
         _guard: Option<InFlightGuard>,
     },
     Coalesced(CoalescedWrite),
 }
 
 impl PartitionWrite {
+    fn requirement(&self) -> Option<Requirement> {
+        if let Self::InFlight { required, .. } = self { *required } else { None }
+    }
+
     async fn outcome(self, deadline: Instant) -> Result<ProduceAck, Error> {
         match self {
             Self::Rejected(error) => Err(error),
@@ -384,7 +410,7 @@ impl PartitionWrite {
                 });
                 Ok(ProduceAck::unknown(Durability::None))
             }
-            Self::InFlight { mut proposed, acks, semantics, name, _guard } => {
+            Self::InFlight { mut proposed, acks, semantics, name, _guard, .. } => {
                 let result = tokio::time::timeout_at(deadline, &mut proposed).await;
                 let result = result.unwrap_or_else(|_| Err(proposed.timeout_error()));
                 let reply = result.map_err(|error| error.about(&name))?;

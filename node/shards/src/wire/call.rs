@@ -84,6 +84,8 @@ peer_requests! {
         Response::Purged { removed, more } => (removed, more);
     pub SkipDamaged(partition: u64, offset: u64) -> super::Skipped =
         Request::SkipDamaged { partition, offset }, Response::Skipped(skipped) => skipped;
+    pub Replicated(replicas: u32, wait_ms: u32) -> bool =
+        Request::Replicated { replicas, wait_ms }, Response::Replicated(is_stored) => is_stored;
     pub GatewayHeartbeat(gateway: u64, digest: u64) -> Option<Vec<(u64, u64)>> =
         Request::GatewayHeartbeat { gateway, digest }, Response::GatewayConsumers(all) => all;
     // The content is `None` if the leader keeps the queue's consumers only in memory.

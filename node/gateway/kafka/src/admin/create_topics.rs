@@ -133,7 +133,7 @@ fn validate(
         })?;
         requested.push((config.name.as_str(), ConfigChange::Set(value)));
     }
-    let mut changes = SettingChanges::of_topic(requested, &[], placement.quorum())?;
+    let mut changes = SettingChanges::of_topic(requested, &[], placement.in_sync_max)?;
     changes.fit_level(&call.session)?;
     let settings =
         settings::resolve(&changes.set).map_err(|error| changes.to_admin_error(&error))?;

@@ -29,7 +29,7 @@ impl Log {
     /// that do not match that topic's schema.
     pub(super) fn checked_batch(
         &self,
-        topic: TopicId,
+        kafka: KafkaLimits,
         data: Data,
         settings: &Settings,
         requires_keys: bool,
@@ -42,10 +42,8 @@ impl Log {
         let limits = semantics.limits(&self.node.options.produce, settings);
         let mut oldest = OldestTimestamp::default();
         let kafka = match &data {
-            Data::Batch(bytes) if semantics != Semantics::Native => {
-                self.kafka_limits(topic).check_batch(bytes)?
-            }
-            Data::Batch(_) | Data::Records(_) => KafkaLimits::default(),
+            Data::Batch(bytes) => kafka.check_batch(bytes)?,
+            Data::Records(_) => KafkaLimits::default(),
         };
         let mut oversized = None;
         let mut inspect = |record: &RecordRef<'_>| {

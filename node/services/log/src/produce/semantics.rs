@@ -73,6 +73,8 @@ pub(super) struct KafkaLimits {
     batch_bytes_max: Option<usize>,
     /// `max.decompressed.message.bytes`.
     record_bytes_max: Option<usize>,
+    /// `min.insync.replicas`; 0 if it is not set.
+    pub(super) in_sync_min: u32,
 }
 
 impl KafkaLimits {
@@ -114,13 +116,17 @@ impl Log {
     pub(super) fn kafka_limits(&self, topic: TopicId) -> KafkaLimits {
         let limits = self.node.catalog.read(|catalog| {
             let overrides = &catalog.topic(topic)?.overrides;
-            let given = |name: &str| overrides.kafka_configs.get(name)?.as_ref()?.parse().ok();
+            let given = |name: &str| -> Option<usize> {
+                overrides.kafka_configs.get(name)?.as_ref()?.parse().ok()
+            };
             // Otherwise the setting is exact, or was changed over another protocol since.
             let is_lowest =
                 overrides.message_bytes_max.map(i64::from) == Some(MESSAGE_BYTES_MAX_MIN);
             Some(KafkaLimits {
                 batch_bytes_max: given("max.message.bytes").filter(|_| is_lowest),
                 record_bytes_max: given("max.decompressed.message.bytes"),
+                in_sync_min: given("min.insync.replicas")
+                    .map_or(0, |count| u32::try_from(count).unwrap_or(u32::MAX)),
             })
         });
         limits.unwrap_or_default()

@@ -99,7 +99,7 @@ impl ConfigAlteration<'_> {
         call: &RequestContext,
         requested: BTreeMap<&str, ConfigChange<'_>>,
     ) -> Result<(), AdminError> {
-        let quorum = Placement::of(&call.session)?.quorum();
+        let placement = Placement::of(&call.session)?;
         let mut current = Vec::new();
         if requested
             .values()
@@ -108,9 +108,9 @@ impl ConfigAlteration<'_> {
             // Not atomic: a concurrent change of the list may be overwritten.
             let (all, given) =
                 call.session.topic_settings(self.name).await.map_err(AdminError::of_topic)?;
-            current = entry::of_topic(&all, &given, quorum);
+            current = entry::of_topic(&all, &given, placement.quorum());
         }
-        let mut changes = SettingChanges::of_topic(requested, &current, quorum)?;
+        let mut changes = SettingChanges::of_topic(requested, &current, placement.in_sync_max)?;
         if self.unlisted == UnlistedConfigs::Reset {
             changes.reset_unlisted();
         }

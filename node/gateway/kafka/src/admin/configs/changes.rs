@@ -48,7 +48,7 @@ impl SettingChanges {
     pub(in crate::admin) fn of_topic<'a>(
         requested: impl IntoIterator<Item = (&'a str, ConfigChange<'a>)>,
         current: &[ConfigEntry],
-        quorum: u32,
+        in_sync_max: u32,
     ) -> Result<Self, AdminError> {
         let mut changes = Self::default();
         for (name, change) in requested {
@@ -64,7 +64,7 @@ impl SettingChanges {
             })?;
             let value = new_value(row, change, current)?;
             if let Some(value) = &value {
-                changes.add(row, value, quorum)?;
+                changes.add(row, value, in_sync_max)?;
             } else if let ConfigMapping::Native(name, _) = row.mapping {
                 changes.reset.push(name.to_owned());
             }
@@ -152,7 +152,12 @@ impl SettingChanges {
         Ok(())
     }
 
-    fn add(&mut self, row: &ConfigDefinition, value: &str, quorum: u32) -> Result<(), AdminError> {
+    fn add(
+        &mut self,
+        row: &ConfigDefinition,
+        value: &str,
+        in_sync_max: u32,
+    ) -> Result<(), AdminError> {
         // Java allows a type suffix on floating-point numbers.
         let number = value.strip_suffix(['d', 'D', 'f', 'F']);
         let value = number.filter(|_| row.kind == ConfigType::Double).unwrap_or(value);
@@ -184,13 +189,17 @@ impl SettingChanges {
             ConfigMapping::Ignored(_) if row.kind == ConfigType::List => check_replicas(row, value),
             ConfigMapping::Ignored(_) => Ok(()),
             // Kafka caps the value at the number of replicas, so 2 holds with any number of them.
-            ConfigMapping::Quorum if (1..=quorum.max(2)).contains(&value.parse().unwrap_or(0)) => {
+            ConfigMapping::Quorum
+                if (1..=in_sync_max.max(2)).contains(&value.parse().unwrap_or(0)) =>
+            {
                 Ok(())
             }
             ConfigMapping::Quorum => Err(invalid_config(format!(
-                "{}={value} is not supported: writes are acknowledged once stored on {quorum} \
-                 replicas",
-                row.name
+                "{}={value} is not supported: use 1 to {}; the limit is the number of replicas, or \
+                 a majority of them below feature level {}",
+                row.name,
+                in_sync_max.max(2),
+                FeatureLevel::IN_SYNC_REPLICAS
             ))),
         }
     }
@@ -403,7 +412,7 @@ mod tests {
             ),
             ("max.decompressed.message.bytes", ConfigChange::Set("0"), "at least 1"),
             ("segment.ms", ConfigChange::Set("0"), "at least 1"),
-            ("min.insync.replicas", ConfigChange::Set("3"), "once stored on 2 replicas"),
+            ("min.insync.replicas", ConfigChange::Set("3"), "use 1 to 2"),
             ("remote.storage.enable", ConfigChange::Set("true"), "not available"),
             (
                 "leader.replication.throttled.replicas",

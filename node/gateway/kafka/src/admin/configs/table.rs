@@ -238,8 +238,8 @@ pub(super) const TOPIC: &[ConfigDefinition] = &[
         "min.insync.replicas",
         Int,
         Quorum,
-        "The number of replicas that must store a write before it is acknowledged: always a \
-         majority.",
+        "The number of replicas that must store a write with acks=all before it is acknowledged; \
+         at least a majority always does.",
     ),
     row("preallocate", "log.preallocate", Boolean, Ignored("false"), NO_SEGMENT_FILES),
     row(
