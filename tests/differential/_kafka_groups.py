@@ -22,7 +22,7 @@ class Group:
     first_commit_version = 0
 
     def __init__(self, run):
-        self.run, self.name = run, run.prefix + "group"
+        self.run, self.name = run, run.prefix + "group" + "g" * run.pick(0, 0, 300)
         self.topic = run.create_topic("a", 2)
         self.member, self.epoch, self.instance = "", -1, run.pick(None, None, "static")
 

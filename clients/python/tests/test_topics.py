@@ -182,7 +182,8 @@ def test_a_consumer_reports_bad_arguments(client, name):
     with pytest.raises(kontiki.NotFoundError):
         client.consumer(name, name)
     client.create_topic(name)
-    with client.consumer("g" * 300, name) as consumer, pytest.raises(kontiki.InvalidError):
+    group = "g" * 32_768
+    with client.consumer(group, name) as consumer, pytest.raises(kontiki.InvalidError):
         consumer.poll()
 
 

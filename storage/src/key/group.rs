@@ -4,14 +4,70 @@
 //! change, and one row per partition with a committed offset. Pending offsets have rows like
 //! committed ones.
 
+use std::borrow::Cow;
+
 use bytes::{BufMut as _, Bytes, BytesMut};
+use sha2::{Digest as _, Sha256};
 
 use super::{COMMITTED, GROUP, GROUP_STATE, PENDING, SPACE_BYTES, Space, state_key};
 use crate::engine::KeyRange;
 use crate::id::TopicId;
 
-/// Maximum length of a group name, in bytes. Keys store the length in one byte.
-pub const NAME_BYTES_MAX: usize = 255;
+/// Maximum length of a name that the keys of offsets contain in full, in bytes.
+pub const SHORT_NAME_BYTES_MAX: usize = 255;
+/// The number of leading bytes of a longer name that those keys contain, before its SHA-256.
+const KEPT_BYTES: usize = 64;
+/// Precedes the SHA-256. No UTF-8 text contains this byte, so no short name has the same keys.
+const HASH_MARKER: u8 = 0xff;
+
+/// Builds the keys of one group's offsets, and hashes a long name only once.
+#[derive(Debug)]
+pub struct OffsetKeys<'a> {
+    space: Space,
+    name: Cow<'a, [u8]>,
+}
+
+impl<'a> OffsetKeys<'a> {
+    /// Prepares the keys of the group `name`.
+    #[must_use]
+    pub fn new(space: Space, name: &'a str) -> Self {
+        let name = name.as_bytes();
+        if name.len() <= SHORT_NAME_BYTES_MAX {
+            return Self { space, name: Cow::Borrowed(name) };
+        }
+        let mut hashed = name[..KEPT_BYTES].to_vec();
+        hashed.push(HASH_MARKER);
+        hashed.extend_from_slice(&Sha256::digest(name));
+        Self { space, name: Cow::Owned(hashed) }
+    }
+
+    /// Key of the committed offset in one partition.
+    #[must_use]
+    pub fn committed(&self, topic: TopicId, partition: u32) -> Bytes {
+        self.key(COMMITTED, topic, partition)
+    }
+
+    /// Key of the pending offsets in one partition.
+    #[must_use]
+    pub fn pending(&self, topic: TopicId, partition: u32) -> Bytes {
+        self.key(PENDING, topic, partition)
+    }
+
+    fn key(&self, kind: u8, topic: TopicId, partition: u32) -> Bytes {
+        let mut key = self.prefix(kind, 12);
+        key.put_u64(topic.0);
+        key.put_u32(partition);
+        key.freeze()
+    }
+
+    fn prefix(&self, kind: u8, suffix_bytes: usize) -> BytesMut {
+        let length = u8::try_from(self.name.len()).expect("a longer name is hashed");
+        let mut key = state_key(self.space, kind, 1 + self.name.len() + suffix_bytes);
+        key.put_u8(length);
+        key.put_slice(&self.name);
+        key
+    }
+}
 
 /// Key of a group's summary row.
 #[must_use]
@@ -38,39 +94,27 @@ pub fn state(space: Space, name: &str) -> Bytes {
 }
 
 /// Key of a group's committed offset for one partition.
-///
-/// # Panics
-/// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn committed(space: Space, name: &str, topic: TopicId, partition: u32) -> Bytes {
-    offset_key(space, COMMITTED, name, topic, partition)
+    OffsetKeys::new(space, name).committed(topic, partition)
 }
 
 /// Key range of all committed offsets of a group.
-///
-/// # Panics
-/// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn all_committed(space: Space, name: &str) -> KeyRange {
-    KeyRange::prefix(&offset_prefix(space, COMMITTED, name, 0))
+    KeyRange::prefix(&OffsetKeys::new(space, name).prefix(COMMITTED, 0))
 }
 
 /// Key of the offsets that unfinished transactions will commit for a group in one partition.
-///
-/// # Panics
-/// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn pending(space: Space, name: &str, topic: TopicId, partition: u32) -> Bytes {
-    offset_key(space, PENDING, name, topic, partition)
+    OffsetKeys::new(space, name).pending(topic, partition)
 }
 
 /// Key range of all pending offsets of a group.
-///
-/// # Panics
-/// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn all_pending(space: Space, name: &str) -> KeyRange {
-    KeyRange::prefix(&offset_prefix(space, PENDING, name, 0))
+    KeyRange::prefix(&OffsetKeys::new(space, name).prefix(PENDING, 0))
 }
 
 /// Key range of the pending offsets of all groups.
@@ -79,11 +123,11 @@ pub fn pending_of_all_groups(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, PENDING, 0))
 }
 
-/// Returns the group name in a [`committed`] or [`pending`] key.
+/// Returns the group name in a [`committed`] or [`pending`] key; only the start of a long one.
 #[must_use]
 pub fn name_of_offset(key: &[u8]) -> Option<&str> {
     let (length, rest) = key.get(SPACE_BYTES + 1..)?.split_first()?;
-    std::str::from_utf8(rest.get(..usize::from(*length))?).ok()
+    Some(rest.get(..usize::from(*length))?.utf8_chunks().next()?.valid())
 }
 
 /// Returns the topic and partition number in a [`committed`] or [`pending`] key.
@@ -126,21 +170,6 @@ fn named(space: Space, kind: u8, name: &str) -> Bytes {
     key.freeze()
 }
 
-fn offset_key(space: Space, kind: u8, name: &str, topic: TopicId, partition: u32) -> Bytes {
-    let mut key = offset_prefix(space, kind, name, 12);
-    key.put_u64(topic.0);
-    key.put_u32(partition);
-    key.freeze()
-}
-
-fn offset_prefix(space: Space, kind: u8, name: &str, suffix_bytes: usize) -> BytesMut {
-    let length = u8::try_from(name.len()).expect("the group name was validated");
-    let mut key = state_key(space, kind, 1 + name.len() + suffix_bytes);
-    key.put_u8(length);
-    key.put_slice(name.as_bytes());
-    key
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::{is_backed_up, strip_space};
@@ -171,6 +200,21 @@ mod tests {
             let key = committed(space, other, TopicId(0), 0);
             assert!(key < range.start || key >= range.end, "{other:?}");
         }
+    }
+
+    #[test]
+    fn offset_keys_contain_the_start_and_the_hash_of_a_long_name() {
+        let space = Space::first(ShardId(1));
+        let key = |name: &str| committed(space, name, TopicId(258), 7);
+        let (short, long) = ("a".repeat(255), "a".repeat(256));
+        assert_eq!(name_of_offset(&key(&short)), Some(short.as_str()));
+        assert_eq!(name_of_offset(&key(&long)), Some(&long[..64]));
+        assert_eq!(partition_of(&key(&long)), Some((TopicId(258), 7)));
+        // This form is stored on disk, so it is frozen too.
+        assert_eq!((key(&long).len(), &key(&long)[74..79]), (119, &b"\xff\x02\xd7\x16\x0d"[..]));
+        let range = all_committed(space, &long);
+        let is_own = |name: &str| (range.start.clone()..range.end.clone()).contains(&key(name));
+        assert!(is_own(&long) && !is_own(&short) && !is_own(&format!("{short}b")));
     }
 
     #[test]

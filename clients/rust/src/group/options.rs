@@ -29,7 +29,7 @@ impl From<Begin> for OutOfRange {
 /// Options for [`Client::join_group`](crate::Client::join_group).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupOptions {
-    /// The group name, 1 to 255 bytes. The group is created when its first member joins.
+    /// The group name, 1 to 32,767 bytes. The group is created when its first member joins.
     pub group: String,
     /// The names of the topics to read.
     pub topics: Vec<String>,
@@ -97,7 +97,7 @@ impl GroupOptions {
     /// # Errors
     /// Returns INVALID, naming the first field that is out of range.
     pub fn validate(&self) -> Result<(), Error> {
-        in_range("the length of group", self.group.len() as u64, 1, 255)?;
+        in_range("the length of group", self.group.len() as u64, 1, 32_767)?;
         if self.topics.is_empty() && self.pattern.is_empty() {
             return Err(Error::invalid("topics and pattern are both empty: set at least one"));
         }

@@ -4,9 +4,10 @@
 //! `alter` and `describe` cover both. An ACL therefore has two sets of rights.
 
 use kontiki_shards::Error;
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::catalog::access::{
     AclOperation, Kind, PRINCIPAL_BYTES_MAX, ResourceNames, Right, Rights, Rule, RuleSubject,
-    is_user_pattern,
+    is_user_pattern, resource_name_bytes_max,
 };
 use kontiki_state::catalog::kafka::Acl;
 
@@ -83,7 +84,7 @@ pub(crate) fn listed_rules(acl: &Acl) -> Vec<Rule> {
 }
 
 /// Checks the principal, the name and the operation of a new ACL.
-pub(crate) fn check(acl: &Acl) -> Result<(), Error> {
+pub(crate) fn check(acl: &Acl, level: FeatureLevel) -> Result<(), Error> {
     match &acl.subject {
         RuleSubject::User(name) => check_user(name)?,
         RuleSubject::Role(name) => {
@@ -92,8 +93,9 @@ pub(crate) fn check(acl: &Acl) -> Result<(), Error> {
         RuleSubject::AllUsers => {}
     }
     let (ResourceNames::Exact(name) | ResourceNames::Prefix(name)) = &acl.names;
-    if name.len() > PRINCIPAL_BYTES_MAX {
-        let expected = format!("at most {PRINCIPAL_BYTES_MAX} bytes");
+    let bytes_max = resource_name_bytes_max(Some(acl.kind), level);
+    if name.len() > bytes_max {
+        let expected = format!("at most {bytes_max} bytes");
         return Err(Error::invalid("resource name length", name.len(), &expected));
     }
     if !acl.allow && acl.operation == AclOperation::IdempotentWrite {

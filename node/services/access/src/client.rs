@@ -186,7 +186,8 @@ impl Client {
             | Kind::Group
             | Kind::Transaction
             | Kind::Subject => {
-                format!("{kind} {name:?}")
+                // A group name alone can fill a Kafka error message.
+                format!("{kind} {:?}", &name[..name.floor_char_boundary(1_024)])
             }
         };
         let detail = format!(

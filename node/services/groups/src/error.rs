@@ -79,12 +79,13 @@ pub(crate) fn rejection_error(group: &str, rejection: GroupRejection) -> Error {
         }
         GroupRejection::NotAssigned => (Kind::Conflict, Code::GROUP_NOT_ASSIGNED, NOT_ASSIGNED),
     };
-    Error::new(kind, code, format!("group {group}: {reason}"))
+    Error::new(kind, code, format!("group {group:.255}: {reason}"))
 }
 
 pub(crate) fn unknown_group(group: &str) -> Error {
-    let detail =
-        format!("group {group} does not exist: check the name, or start a consumer in this group");
+    let detail = format!(
+        "group {group:.255} does not exist: check the name, or start a consumer in this group"
+    );
     Error::new(Kind::NotFound, Code::UNKNOWN_GROUP, detail)
 }
 

@@ -120,7 +120,7 @@ async fn collect_shard(
     shard: &Shard,
     names: &BTreeSet<(ShardId, String)>,
 ) -> Result<LagsByGroup, Error> {
-    let mut positions: Vec<(String, Position)> = Vec::new();
+    let mut positions: Vec<(&String, Position)> = Vec::new();
     let (id, mut found) = (shard.id(), LagsByGroup::new());
     let names: Vec<&String> = names.iter().filter(|key| key.0 == id).map(|key| &key.1).collect();
     for (number, name) in (1_usize..).zip(names) {
@@ -150,7 +150,9 @@ async fn collect_shard(
             continue;
         }
         found.insert((id, name.clone()), lag);
-        positions.extend(named.into_iter().map(|position| (name.clone(), position)));
+        for position in named {
+            positions.push((name, position));
+        }
         while positions.len() >= bounds::PARTITIONS_MAX {
             let chunk = positions.drain(..bounds::PARTITIONS_MAX).collect();
             add_partition_lags(groups, id, chunk, &mut found).await?;
@@ -166,14 +168,14 @@ async fn collect_shard(
 async fn add_partition_lags(
     groups: &Groups,
     shard: ShardId,
-    positions: Vec<(String, Position)>,
+    positions: Vec<(&String, Position)>,
     found: &mut LagsByGroup,
 ) -> Result<(), Error> {
     let started = Instant::now();
-    let (names, positions): (Vec<String>, Vec<Position>) = positions.into_iter().unzip();
+    let (names, positions): (Vec<&String>, Vec<Position>) = positions.into_iter().unzip();
     let lags = groups.lags(positions).await?;
     for (group, partition) in names.into_iter().zip(lags) {
-        let lag = found.entry((shard, group)).or_default();
+        let lag = found.entry((shard, group.clone())).or_default();
         lag.unknown |= partition.records().is_none();
         lag.records += partition.records().unwrap_or(0);
         lag.oldest_ms = lag.oldest_ms.into_iter().chain(partition.oldest_ms).min();

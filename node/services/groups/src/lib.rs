@@ -44,7 +44,7 @@ use std::sync::{Arc, Mutex};
 use kontiki_log::Log;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Node, Tasks};
-use kontiki_state::catalog::Cluster;
+use kontiki_state::catalog::{Cluster, FeatureLevel};
 use kontiki_state::group;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::{NodeId, ShardId};
@@ -127,8 +127,25 @@ impl Groups {
             let expected = format!("1 to {} bytes", bounds::GROUP_NAME_BYTES_MAX);
             return Err(Error::invalid("the length of the group name", name.len(), &expected));
         }
+        if name.len() > group::SHORT_NAME_BYTES_MAX {
+            self.node.check_level(|level| check_long_name(name, level))?;
+        }
         let shards =
             self.node.catalog.read(|catalog| catalog.cluster().map(Cluster::hashed_shards));
         Ok(group::shard_of(name, shards.ok_or_else(Error::not_ready)?))
     }
+}
+
+/// Refuses a long name while older nodes could not store it.
+fn check_long_name(name: &str, level: FeatureLevel) -> Result<(), Error> {
+    let needed = FeatureLevel::LONG_GROUP_NAMES;
+    if level >= needed {
+        return Ok(());
+    }
+    let expected = format!(
+        "1 to {} bytes below feature level {needed}: upgrade all nodes, then run `kontiki cluster \
+         raise-feature-level`",
+        group::SHORT_NAME_BYTES_MAX
+    );
+    Err(Error::invalid("the length of the group name", name.len(), &expected))
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 
+use super::FeatureLevel;
 use super::client_quota::{ClientQuota, QuotaEntity};
 use super::parameter::Parameter;
 
@@ -22,6 +23,13 @@ pub const RULES_MAX: usize = 10_000;
 pub const KEYS_MAX: usize = 8;
 /// Maximum length of a user, role or resource name, in bytes.
 pub const PRINCIPAL_BYTES_MAX: usize = 255;
+
+/// Returns the maximum length of the resource name in a rule or ACL, in bytes.
+#[must_use]
+pub fn resource_name_bytes_max(kind: Option<Kind>, level: FeatureLevel) -> usize {
+    let is_long = kind == Some(Kind::Group) && level >= FeatureLevel::LONG_GROUP_NAMES;
+    if is_long { crate::group::NAME_BYTES_MAX } else { PRINCIPAL_BYTES_MAX }
+}
 
 /// Built-in role that permits everything, regardless of rules.
 pub const ADMINISTRATOR: &str = "administrator";

@@ -42,6 +42,7 @@ pub fn apply(
             save_group(space, batch, save, epoch, stamp.time_ms)
         }
         Command::Commit { offsets, .. } => {
+            let keys = keys::OffsetKeys::new(space, group);
             for PartitionCommit { topic_partition: at, offset, leader_epoch, metadata } in offsets {
                 if mutant::is(Mutant::GroupLosesCommit) && offset % 3 == 2 {
                     continue;
@@ -53,16 +54,16 @@ pub fn apply(
                     committed_ms: stamp.time_ms,
                     is_checkpoint: false,
                 };
-                let row_key = keys::committed(space, group, at.topic, at.partition);
+                let row_key = keys.committed(at.topic, at.partition);
                 batch.put(Family::State, row_key, committed.encode());
             }
             expected
         }
         Command::DeleteOffsets { partitions, .. } => {
+            let keys = keys::OffsetKeys::new(space, group);
             for at in partitions {
-                let row_key = keys::committed(space, group, at.topic, at.partition);
-                batch.delete(Family::State, row_key);
-                batch.delete(Family::State, keys::pending(space, group, at.topic, at.partition));
+                batch.delete(Family::State, keys.committed(at.topic, at.partition));
+                batch.delete(Family::State, keys.pending(at.topic, at.partition));
             }
             expected
         }
@@ -142,7 +143,8 @@ fn validate(group: &str, command: &Command) -> Result<(), Rejection> {
     check_limits(group, offsets)
 }
 
-/// Checks the length of a group's name and the number of offsets in one write.
+/// Checks the length of a group's name and the number of offsets in one write. The proposer checks
+/// the feature level for a long name: no release has ever proposed one below that level.
 pub(crate) fn check_limits(group: &str, offsets: usize) -> Result<(), Rejection> {
     if group.is_empty() || group.len() > NAME_BYTES_MAX {
         let expected = format!("1 to {NAME_BYTES_MAX} bytes");

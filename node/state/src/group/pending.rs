@@ -116,10 +116,10 @@ pub fn stage_offsets(
         return Err(TransactionRejection::GroupChanged(group.clone()).into());
     }
     let transactions_max = if *exclusive { 1 } else { PENDING_MAX };
-    let mut rows = BTreeMap::new();
+    let (keys, mut rows) = (keys::OffsetKeys::new(space, group), BTreeMap::new());
     for (commit, expected) in offsets {
         let PartitionCommit { topic_partition: at, offset, leader_epoch, metadata } = commit;
-        let row_key = keys::pending(space, group, at.topic, at.partition);
+        let row_key = keys.pending(at.topic, at.partition);
         let mut row = PendingRow::load(space, &context, &row_key)?;
         let (offset, leader_epoch, metadata) = (*offset, *leader_epoch, metadata.clone());
         // A unit of work commits as a member exactly if the group has members.
@@ -130,7 +130,7 @@ pub fn stage_offsets(
             let subject = format!("the offset of group {group:?} in partition {}", at.partition);
             return Err(TransactionRejection::Contended(subject).into());
         }
-        check_expected(space, &context, group, *at, *expected)?;
+        check_expected(space, &context, group, &keys, *at, *expected)?;
         rows.insert(row_key, row);
     }
     for (row_key, row) in rows {
@@ -143,6 +143,7 @@ fn check_expected(
     space: Space,
     context: &Context<'_>,
     group: &str,
+    keys: &keys::OffsetKeys<'_>,
     at: TopicPartition,
     expected: Expected,
 ) -> Result<(), ApplyError> {
@@ -151,7 +152,7 @@ fn check_expected(
         Expected::None => None,
         Expected::Offset(offset) => Some(offset),
     };
-    let row_key = keys::committed(space, group, at.topic, at.partition);
+    let row_key = keys.committed(at.topic, at.partition);
     let row = overlay::get(context.view, context.batch, &row_key)?;
     let committed = row.map(|row| CommittedOffset::decode(space.shard, &row)).transpose()?;
     let current = committed.map(|committed| committed.offset);
@@ -169,9 +170,6 @@ fn check_expected(
 ///
 /// # Errors
 /// Fails on a storage error.
-///
-/// # Panics
-/// If the group's name is too long, which [`stage_offsets`] would have refused.
 pub fn finish_offsets(
     space: Space,
     mut context: Context<'_>,
@@ -180,10 +178,11 @@ pub fn finish_offsets(
     partitions: &[TopicPartition],
     decision: Decision,
 ) -> Result<(), Error> {
+    let keys = keys::OffsetKeys::new(space, group);
     // Read all rows before writing any, because each read searches the write batch.
     let mut finished = Vec::new();
     for at in partitions.iter().collect::<BTreeSet<_>>() {
-        let row_key = keys::pending(space, group, at.topic, at.partition);
+        let row_key = keys.pending(at.topic, at.partition);
         let mut row = PendingRow::load(space, &context, &row_key)?;
         if let Some(pending) = row.offsets.remove(&id) {
             finished.push((at, row_key, row, pending));
@@ -195,7 +194,7 @@ pub fn finish_offsets(
         if decision == Decision::Abort {
             continue;
         }
-        let row_key = keys::committed(space, group, at.topic, at.partition);
+        let row_key = keys.committed(at.topic, at.partition);
         if offset == PartitionCommit::NONE {
             context.batch.delete(Family::State, row_key);
         } else {

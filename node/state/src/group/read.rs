@@ -67,8 +67,9 @@ pub fn committed(
     group: &str,
     partitions: &[TopicPartition],
 ) -> Result<Vec<Option<CommittedOffset>>, Error> {
+    let keys = keys::OffsetKeys::new(space, group);
     let read_one = |at: &TopicPartition| {
-        let row_key = keys::committed(space, group, at.topic, at.partition);
+        let row_key = keys.committed(at.topic, at.partition);
         let row = view.get(Family::State, &row_key)?;
         row.map(|row| CommittedOffset::decode(space.shard, &row)).transpose()
     };
@@ -102,9 +103,9 @@ pub fn pending(
     let Some(wanted) = wanted else {
         return scan_offsets(view, space, keys::all_pending(space, group), |at, _| Ok(at));
     };
-    let mut found = Vec::new();
+    let (keys, mut found) = (keys::OffsetKeys::new(space, group), Vec::new());
     for at in wanted {
-        let row_key = keys::pending(space, group, at.topic, at.partition);
+        let row_key = keys.pending(at.topic, at.partition);
         if view.get(Family::State, &row_key)?.is_some() {
             found.push(*at);
         }

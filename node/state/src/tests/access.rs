@@ -305,3 +305,19 @@ fn encoding_is_frozen() {
     let frozen = include_str!("access.txt");
     assert!(text == frozen, "the encoding changed to:\n\n{text}");
 }
+
+#[test]
+fn a_rule_can_name_a_long_group_from_its_feature_level() {
+    let (old, new) = (FeatureLevel::KAFKA_ADMIN, FeatureLevel::LONG_GROUP_NAMES);
+    for (level, kind, bytes, is_valid) in [
+        (old, Kind::Group, 256, false),
+        (new, Kind::Group, 32_767, true),
+        (new, Kind::Group, 32_768, false),
+        (new, Kind::Topic, 256, false),
+    ] {
+        let names = ResourceNames::Exact("g".repeat(bytes));
+        let rule = Rule { kind: Some(kind), names, ..rule(RuleSubject::AllUsers) };
+        let outcome = bootstrapped(level).apply(Command::AddRule { rule }, &[]);
+        assert_eq!(outcome.is_ok(), is_valid, "{level} {kind} {bytes}");
+    }
+}

@@ -108,7 +108,7 @@ fn a_deleted_group_leaves_no_rows() {
 #[test]
 fn name_length_and_offset_count_are_limited() {
     let mut shard = Shard::new(1);
-    for group in [String::new(), "x".repeat(256)] {
+    for group in [String::new(), "x".repeat(32_768)] {
         let outcome = shard.apply(Command::Delete { group, version: 0 }, &[]);
         assert!(matches!(outcome, Err(Rejection::InvalidArgument { .. })), "{outcome:?}");
     }

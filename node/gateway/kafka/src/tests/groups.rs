@@ -96,6 +96,20 @@ async fn committed(client: &mut Client, version: i16, name: &str) -> Vec<i64> {
 }
 
 #[tokio::test]
+async fn a_group_id_can_be_as_long_as_in_kafka() {
+    let (_node, mut client) = setup().await;
+    let [name, other] = ["a", "b"].map(|end| "g".repeat(32_766) + end);
+    let joined = join(&mut client, 3, &other, "").await;
+    assert_eq!(joined.error_code, 0);
+    let response = client.call(8, &commit(&name, -1, "")).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    assert_eq!(committed(&mut client, 7, &name).await, [-1, 0]);
+    assert_eq!(committed(&mut client, 7, &other).await, [-1, -1]);
+    let listed = client.call(0, &ListGroupsRequest::default()).await.groups;
+    assert!(listed.into_iter().map(|one| one.group_id).eq([group(&name), group(&other)]));
+}
+
+#[tokio::test]
 async fn a_member_joins_commits_and_leaves_in_every_version() {
     let (_node, mut client) = setup().await;
     for version in 0..=9 {

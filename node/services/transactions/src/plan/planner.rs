@@ -293,9 +293,9 @@ impl<'a> Planner<'a> {
         if offsets.is_empty() {
             return Err(Error::invalid("the number of offsets", 0, "1 or more"));
         }
-        let bytes = offsets.iter().map(|(offset, _)| INPUT_BYTES + offset.metadata.len()).sum();
+        let texts: usize = offsets.iter().map(|(offset, _)| offset.metadata.len()).sum();
         self.size.add_offsets(offsets.len())?;
-        self.count(offsets.len(), bytes)?;
+        self.count(offsets.len(), offsets.len() * INPUT_BYTES + texts + group.len())?;
         let (offsets, expected): (Vec<Offset>, Vec<Expected>) = offsets.into_iter().unzip();
         let validated = self.service.groups.validate_unit(&group, by, offsets).await?;
         let commits = validated.offsets.into_iter().collect::<Result<Vec<_>, Error>>()?;

@@ -5,7 +5,7 @@ use kontiki_storage::batch::WriteBatch;
 use crate::catalog::access::{
     ADMINISTRATOR, Access, AccessKey, KEYS_MAX, Kind, PRINCIPAL_BYTES_MAX, ROLES, ROLES_MAX,
     RULES_MAX, ResourceNames, Role, Rule, RuleRow, RuleSubject, USERS_MAX, User, can_have_password,
-    is_user_pattern,
+    is_user_pattern, resource_name_bytes_max,
 };
 use crate::catalog::command::{AlterUser, CreateUser};
 use crate::catalog::{Catalog, Component, FeatureLevel, ParameterKey, Reply};
@@ -183,8 +183,9 @@ pub(super) fn add_rule(
         RuleSubject::Role(_) | RuleSubject::AllUsers => {}
     }
     let (ResourceNames::Exact(name) | ResourceNames::Prefix(name)) = &rule.names;
-    if name.len() > PRINCIPAL_BYTES_MAX {
-        let expected = format!("at most {PRINCIPAL_BYTES_MAX} bytes");
+    let bytes_max = resource_name_bytes_max(rule.kind, catalog.require_cluster()?.feature_level);
+    if name.len() > bytes_max {
+        let expected = format!("at most {bytes_max} bytes");
         return Err(Rejection::invalid("name", name, &expected));
     }
     if rule.rights.0 == 0 {

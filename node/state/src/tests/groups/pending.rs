@@ -155,9 +155,29 @@ fn a_committer_that_was_validated_before_a_rebalance_is_refused() {
     assert_eq!(stage(&mut shard, 1, &kafka(20)), changed("billing"));
     let missing = StageOffsets { group: "missing".to_owned(), version: 0, ..kafka(20) };
     assert_eq!(stage(&mut shard, 1, &missing), changed("missing"));
-    let long = StageOffsets { group: "x".repeat(256), ..kafka(20) };
+    let long = StageOffsets { group: "x".repeat(32_768), ..kafka(20) };
     assert!(matches!(stage(&mut shard, 1, &long), Err(Rejection::InvalidArgument { .. })));
     assert_eq!(pending(&mut shard), []);
+}
+
+#[test]
+fn a_group_with_a_long_name_has_its_own_offsets() {
+    let mut shard = Shard::new(1);
+    let [name, other] = ["a", "b"].map(|end| "x".repeat(32_766) + end);
+    let Command::Save(saved) = save(0, 1, 0) else { panic!("not a save") };
+    shard.apply(Command::Save(group::SaveGroup { group: name.clone(), ..saved }), &[]).unwrap();
+    stage(&mut shard, 1, &StageOffsets { group: name.clone(), ..kafka(20) }).unwrap();
+    let space = shard.space;
+    group::finish_offsets(space, context(&mut shard), id(1), &name, &[PARTITION], Decision::Commit)
+        .unwrap();
+    let count = |shard: &mut Shard, name: &str| {
+        shard.write();
+        read::all_committed(&shard.rows, space, name).unwrap().len()
+    };
+    assert_eq!((count(&mut shard, &name), count(&mut shard, &other)), (1, 0));
+    assert_eq!(read::groups(&shard.rows, space, "", 9).unwrap()[0].0, name);
+    shard.apply(Command::Delete { group: name.clone(), version: 1 }, &[]).unwrap();
+    assert_eq!(count(&mut shard, &name), 0);
 }
 
 #[test]

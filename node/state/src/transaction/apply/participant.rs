@@ -181,6 +181,10 @@ impl Machine<'_> {
                 pending.extend(stage.offsets.iter().map(|(commit, _)| commit.topic_partition));
                 let count = part.offsets.values().map(|pending| pending.len().max(1)).sum();
                 check_count("the number of offsets in the transaction", count, PARTITIONS_MAX)?;
+                // The names are in the part's row. Short ones cannot reach this limit.
+                let bytes = part.offsets.keys().map(String::len).sum();
+                let bytes_max = PARTITIONS_MAX * crate::group::SHORT_NAME_BYTES_MAX;
+                check_count("the size of the transaction's group names", bytes, bytes_max)?;
                 crate::group::stage_offsets(self.space, context, id, stage)?;
                 Ok(None)
             }
