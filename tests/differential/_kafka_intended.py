@@ -155,7 +155,7 @@ FEATURES = [
         "These APIs have gained a version since Kafka 4.1, which Kontiki implements",
         "ApiKeys.MaxVersion",
         lambda d: (
-            d.field("ApiKey") in (2, 8, 9, 18, 28, 35, 42) and d.kafka == d.kontiki + 1
+            d.field("ApiKey") in (8, 9, 18, 28, 35, 42) and d.kafka == d.kontiki + 1
         ),
     ),
     Intended(

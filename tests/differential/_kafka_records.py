@@ -113,7 +113,7 @@ def fetch(run, _producer=None):
 
 def list_offsets(run, _producer=None):
     def partition(index):
-        times = -1, -1, -2, -3, -4, -5, 0, NOW_MS + 2, NOW_MS + 9 * DAY_MS
+        times = -1, -1, -2, -3, -4, -5, -6, 0, NOW_MS + 2, NOW_MS + 9 * DAY_MS
         fields = {"PartitionIndex": index, "Timestamp": run.pick(*times)}
         return fields | {"CurrentLeaderEpoch": leader_epoch(run)}
 

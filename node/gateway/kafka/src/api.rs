@@ -26,6 +26,8 @@ pub(crate) trait Api: 'static {
     const VERSIONS: (i16, i16);
     /// The oldest version that `kafka-protocol` decodes, if older requests have the same fields.
     const DECODED_VERSION_MIN: i16 = 0;
+    /// The newest version that `kafka-protocol` knows, if newer messages have the same fields.
+    const CODEC_VERSION_MAX: i16 = i16::MAX;
     /// The request type.
     type Request: Decodable;
     /// The response type.
@@ -118,12 +120,13 @@ impl ApiEntry {
 fn dispatch<A: Api>(call: RequestContext, bytes: &Bytes) -> Result<ResponseFuture, String> {
     let (version, correlation_id) = (call.version, call.correlation_id);
     let is_flexible = A::KEY.request_header_version(version) >= 2;
-    let request = decode::message(bytes, version.max(A::DECODED_VERSION_MIN), is_flexible)?;
+    let known = version.min(A::CODEC_VERSION_MAX);
+    let request = decode::message(bytes, known.max(A::DECODED_VERSION_MIN), is_flexible)?;
     let response = A::handle(call, request);
     Ok(Box::pin(async move {
         let response = response.await;
         let mut frame = Frame::new(correlation_id, A::KEY.response_header_version(version));
-        match response.write(version, &mut frame) {
+        match response.write(known, &mut frame) {
             Ok(expected) => Ok(expected.then(|| frame.finish())),
             Err(reason) => Err(CloseReason(format!("{:?} version {version}: {reason}", A::KEY))),
         }

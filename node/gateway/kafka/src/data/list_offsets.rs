@@ -20,7 +20,9 @@ pub(crate) struct ListOffsets;
 
 impl Api for ListOffsets {
     const KEY: ApiKey = ApiKey::ListOffsets;
-    const VERSIONS: (i16, i16) = (1, 10);
+    /// Version 11 only adds the timestamp -6, the earliest offset that awaits a tiered upload.
+    const VERSIONS: (i16, i16) = (1, 11);
+    const CODEC_VERSION_MAX: i16 = 10;
     type Request = ListOffsetsRequest;
     type Response = ListOffsetsResponse;
 

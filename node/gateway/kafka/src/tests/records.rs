@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     FetchRequest, InitProducerIdRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest,
     ProduceRequest, TopicName,
 };
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::protocol::{Encodable as _, StrBytes};
 use kontiki_broker::topics::NewTopic;
 use kontiki_records::{
     Batch, BatchBuilder, Compression, Header, Limits, Producer, Record, TimestampType,
@@ -320,6 +320,21 @@ async fn offsets_are_found_by_time_and_by_epoch() {
     let end = &response.topics[0].partitions[0];
     assert_eq!((end.error_code, end.end_offset), (0, 3));
     assert!(end.leader_epoch > 0);
+}
+
+#[tokio::test]
+async fn no_offset_awaits_an_upload() {
+    let (_node, mut client) = setup().await;
+    produce_batch(&mut client, 9, batch(&["a"], Compression::None, None)).await;
+    let partition = ListOffsetsPartition::default().with_timestamp(-6);
+    let topic = ListOffsetsTopic::default().with_name(topic()).with_partitions(vec![partition]);
+    // The header of version 11, without a client id. The body is that of version 10.
+    let mut frame = BytesMut::from(&b"\0\x02\0\x0b\0\0\0\x07\xff\xff\0"[..]);
+    ListOffsetsRequest::default().with_topics(vec![topic]).encode(&mut frame, 10).unwrap();
+    client.write(&frame).await;
+    let response = client.receive::<ListOffsetsRequest>(10).await;
+    let found = &response.topics[0].partitions[0];
+    assert_eq!((found.error_code, found.offset), (0, -1));
 }
 
 #[tokio::test]
