@@ -25,14 +25,13 @@ pub use self::pending::{
     Expected, PENDING_MAX, StageOffsets, finish_offsets, most_pending, restore_pending,
     stage_offsets,
 };
-use crate::catalog::FeatureLevel;
 use crate::codec;
 
 const VERSION: u8 = 1;
 
 /// Maximum length of a group name, in bytes, as in Kafka.
 pub const NAME_BYTES_MAX: usize = 32_767;
-/// Maximum length of a group name below [`FeatureLevel::LONG_GROUP_NAMES`], in bytes.
+/// Maximum length of a group name below the feature level `LONG_GROUP_NAMES`, in bytes.
 pub const SHORT_NAME_BYTES_MAX: usize = keys::SHORT_NAME_BYTES_MAX;
 
 /// A group's assignment protocol, which determines where partitions are assigned.
