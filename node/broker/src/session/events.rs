@@ -6,10 +6,11 @@ use std::pin::pin;
 use kontiki_access::{Client, Kind, Right};
 use kontiki_events::event::{Event, METADATA_PREFIX, NewEvent};
 use kontiki_events::request::{
-    Append, AppendOutcome, Expected, LimitChanges, Page, Poll, Polled, Read, StreamRow,
+    Append, AppendOutcome, Expected, LimitChanges, Page, Poll, Polled, Read, StreamRow, Writer,
 };
-use kontiki_events::{conflict_error, limits_in, store_name};
-use kontiki_shards::Error;
+use kontiki_events::{conflict_error, has_rules, limits_in, store_name};
+use kontiki_shards::{Code, Error, Kind as ErrorKind};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
 
 use crate::counters::Verb;
@@ -69,7 +70,9 @@ impl Session {
         let store = store_name(store);
         let call = self.caller.start(Verb::AppendEvents, store)?;
         let (mut changes, mut denials, mut next) = (Vec::new(), Vec::new(), 0_usize);
-        appends.retain(|append| {
+        let writer = self.stream_writer();
+        appends.retain_mut(|append| {
+            append.writer.clone_from(&writer);
             let (index, started) = (next, self.start_metadata_change(store, append));
             next += 1;
             let is_permitted = started.is_ok();
@@ -87,6 +90,7 @@ impl Session {
         span.finish(first_failure(&results));
         let (mut count, mut bytes) = (0_usize, 0_u64);
         for (result, size) in results.iter().flatten().zip(sizes) {
+            self.audit_stream_denial(store, result.as_ref().err());
             if matches!(result, Ok(AppendOutcome::Appended(it)) if !it.is_duplicate) {
                 (count, bytes) = (count + size.0, bytes + size.1);
             }
@@ -124,7 +128,9 @@ impl Session {
         let detail = || alter_detail(stream, changes);
         let call =
             self.start_stream_change(Verb::AlterStream, store_name(store), stream, detail)?;
-        let result = Box::pin(self.services.events.alter_stream(store, stream, changes)).await;
+        let writer = self.stream_writer();
+        let result =
+            Box::pin(self.services.events.alter_stream(store, stream, changes, writer)).await;
         call.finish(result)
     }
 
@@ -142,7 +148,8 @@ impl Session {
         let detail = || format!("stream={stream:?} tombstone={is_permanent}");
         let call =
             self.start_stream_change(Verb::DeleteStream, store_name(store), stream, detail)?;
-        let deleted = self.services.events.delete_stream(store, stream, expected, is_permanent);
+        let (events, writer) = (&self.services.events, self.stream_writer());
+        let deleted = events.delete_stream(store, stream, expected, is_permanent, writer);
         let result = Box::pin(deleted).await;
         let _ = call.finish(outcome(&result));
         result
@@ -188,6 +195,33 @@ impl Session {
         call.finish(result)
     }
 
+    /// Returns the client for the access rules of streams, from which administrators are exempt.
+    pub(super) fn stream_writer(&self) -> Option<Writer> {
+        let client = &self.caller.client;
+        (!client.may_do_everything())
+            .then(|| Writer::new(client.principal().name(), client.roles()))
+    }
+
+    /// Audits the failure of an authorized append, if the rules of a stream have denied it.
+    pub(super) fn audit_stream_denial(&self, store: &str, failure: Option<&Error>) {
+        if failure.is_some_and(|error| error.code == Code::NOT_PERMITTED) {
+            self.caller.audit_denial(Verb::AppendEvents.name(), Kind::Topic.name(), store);
+        }
+    }
+
+    /// Refuses access rules that would not be enforced.
+    fn check_rules_level(&self, metadata: &[u8]) -> Result<(), Error> {
+        let level = FeatureLevel::STREAM_RULES;
+        if self.has_feature_level(level) || !self.caller.auth.is_enabled() || !has_rules(metadata) {
+            return Ok(());
+        }
+        let detail = format!(
+            "$acl in stream metadata requires feature level {level}: upgrade all nodes, then run \
+             `kontiki cluster raise-feature-level`"
+        );
+        Err(Error::new(ErrorKind::Conflict, Code::UNSUPPORTED, detail))
+    }
+
     /// Starts a call that alters or deletes a stream.
     fn start_stream_change(
         &self,
@@ -211,8 +245,10 @@ impl Session {
             return Ok(None);
         }
         let verb = Verb::AlterStream;
-        let checked = metadata_events(append)
-            .try_for_each(|(stream, _)| self.authorize_change(verb, store, stream));
+        let checked = metadata_events(append).try_for_each(|(stream, data)| {
+            self.authorize_change(verb, store, stream)?;
+            self.check_rules_level(data)
+        });
         let entries = metadata_events(append)
             .map(|(stream, data)| (store, alter_detail(stream, limits_in(data))));
         Call::for_objects(&self.caller, verb, entries).ensure(checked).map(Some)

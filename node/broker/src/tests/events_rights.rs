@@ -106,6 +106,80 @@ async fn an_append_to_a_metadata_stream_needs_alter_and_is_denied_alone() {
     }
 }
 
+fn set_rules(rules: &str) -> Append {
+    let mut append = set_metadata("s");
+    append.events[0].data = format!(r#"{{"$acl":{rules}}}"#).into();
+    append
+}
+
+#[track_caller]
+fn passes_rules<T>(result: Result<T, Error>) -> bool {
+    let Err(error) = result else { return true };
+    assert!(error.code == Code::NOT_PERMITTED && error.detail.contains("$acl"), "{error}");
+    false
+}
+
+async fn append_one(session: &Session, append: Append) -> Result<AppendOutcome, Error> {
+    session.append_events("", vec![append]).await.unwrap().remove(0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_rule_of_a_stream_restricts_only_its_own_calls() {
+    let node = node().await;
+    let ann = ann(&node, &["allow write topic _events", "allow alter topic _events"]).await;
+    for (rules, [may_write, may_alter, may_delete]) in [
+        (r#"{"$w":"bob"}"#, [false, true, true]),
+        (r#"{"$w":["bob","ann"],"$mw":"$admins"}"#, [true, false, true]),
+        (r#"{"$w":"$all","$d":[]}"#, [true, true, false]),
+        ("{}", [true; 3]),
+    ] {
+        append_one(&node.session, set_rules(rules)).await.unwrap();
+        append_one(&node.session, append(Expected::Any)).await.unwrap();
+        assert_eq!(passes_rules(append_one(&ann, append(Expected::Any)).await), may_write);
+        let write = UnitWrite::Append { store: String::new(), append: append(Expected::Any) };
+        let unit = Unit { writes: vec![write], ..Unit::default() };
+        assert_eq!(passes_rules(Box::pin(ann.commit_unit(unit)).await), may_write);
+        let changes = LimitChanges { count_max: Some(5), ..LimitChanges::default() };
+        assert_eq!(passes_rules(ann.alter_stream("", "s", changes).await), may_alter);
+        assert_eq!(passes_rules(append_one(&ann, set_rules(rules)).await), may_alter);
+        let deleted = ann.delete_stream("", "s", Expected::Any, false).await;
+        assert_eq!(passes_rules(deleted), may_delete);
+        // The rules outlive a soft delete.
+        assert_eq!(passes_rules(append_one(&ann, append(Expected::Any)).await), may_write);
+    }
+    append_one(&node.session, set_rules(r#"{"$d":"bob"}"#)).await.unwrap();
+    assert!(!passes_rules(ann.delete_stream("", "s", Expected::Any, true).await));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rules_of_a_stream_grant_no_right_on_the_store() {
+    let node = node().await;
+    let ann = ann(&node, &["allow read topic _events"]).await;
+    append_one(&node.session, set_rules(r#"{"$w":"ann","$d":"ann","$mw":"ann"}"#)).await.unwrap();
+    assert_eq!(Box::pin(writes(&ann)).await, [false; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn appends_keep_their_order_and_obey_the_rules_of_their_own_request() {
+    let node = node().await;
+    let ann = ann(&node, &["allow write topic _events", "allow alter topic _events"]).await;
+    let mut other = append(Expected::Any);
+    other.events[0].stream = "t".to_owned();
+    let (own, foreign) = (set_rules(r#"{"$w":"ann"}"#), set_rules(r#"{"$w":"bob"}"#));
+    let mut unconditional = other.clone();
+    unconditional.conditions.clear();
+    let written = append(Expected::Any);
+    let appends = vec![own, written.clone(), unconditional, foreign, written, other];
+    let position = |result: Result<AppendOutcome, Error>| match result {
+        Ok(AppendOutcome::Appended(appended)) => Ok(appended.position),
+        Ok(AppendOutcome::Conflict(failed)) => panic!("{failed:?}"),
+        Err(error) => Err(error.kind),
+    };
+    let results = ann.append_events("", appends).await.unwrap();
+    let positions: Vec<_> = results.into_iter().map(position).collect();
+    assert_eq!(positions, [Ok(1), Ok(2), Ok(3), Ok(4), Err(Kind::Denied), Ok(5)]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_revoked_right_ends_a_waiting_poll_and_later_ones() {
     // Only the node's own authenticator notices a change of the rules.

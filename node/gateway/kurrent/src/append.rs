@@ -5,6 +5,7 @@
 //! append that expects no particular revision is a retry if its first event is stored.
 
 use kontiki_broker::events::event::{METADATA_PREFIX, NewEvent};
+use kontiki_broker::events::permits_all;
 use kontiki_broker::events::request::{
     Append, AppendOutcome, Appended, Conflict, Expected, IdCheck, StreamRow, StreamStatus,
 };
@@ -165,22 +166,31 @@ fn check_supported(event: &NewEvent) -> Result<(), Status> {
     Ok(())
 }
 
-/// Refuses access rules, so that nobody relies on rules that are stored but not enforced.
+/// Refuses the access rules that are not enforced, so that nobody relies on them. Those for reads
+/// cannot be: the right to read a store includes `$all` and its topic.
 fn refuse_rules(event: &NewEvent) -> Result<(), Status> {
     const RIGHTS: &str = "grant rights on the store's topic instead";
     if event.stream == "$settings" {
         return Err(unsupported("default $acl rules in $settings", RIGHTS));
     }
-    if !event.stream.starts_with(METADATA_PREFIX) {
-        return Ok(());
-    }
+    let Some(described) = event.stream.strip_prefix(METADATA_PREFIX) else { return Ok(()) };
     // The store refuses malformed and oversized metadata.
     let data = event.data.get(..METADATA_BYTES_MAX).unwrap_or(&event.data);
     let metadata = serde_json::from_slice::<Value>(data).unwrap_or_default();
     match metadata.get("$acl") {
         Some(Value::Object(rules)) if rules.is_empty() => Ok(()),
         Some(Value::Null) | None => Ok(()),
-        Some(_) => Err(unsupported("$acl in stream metadata", RIGHTS)),
+        Some(_) if parked::is_parked(described) => {
+            Err(unsupported("$acl on a parked stream", "grant rights on its queue instead"))
+        }
+        Some(Value::Object(rules)) => {
+            if permits_all(rules.get("$r")) && permits_all(rules.get("$mr")) {
+                return Ok(());
+            }
+            let alternative = "keep confidential streams in a store of their own";
+            Err(unsupported("restricting reads with $r or $mr in $acl", alternative))
+        }
+        Some(_) => Err(unsupported("an $acl that is not an object", "list the roles in it")),
     }
 }
 
@@ -328,9 +338,9 @@ async fn refuse_partial_retry(
     let probe = |events| Append {
         events,
         conditions: vec![(first.stream.clone(), NEVER)],
-        tag_condition: None,
         ids: IdCheck::IdOnly,
         allows_reserved: true,
+        ..Append::default()
     };
     let id_outcome = attempt(session, store, probe(vec![first.clone()])).await?;
     if matches!(id_outcome, AppendOutcome::Conflict(_)) {
@@ -414,8 +424,15 @@ mod tests {
     }
 
     #[test]
-    fn access_rules_are_refused_by_name() {
-        for rules in [r#"{"$acl": {"$r": "ann"}}"#, r#"{"$acl": "$userStreamAcl"}"#] {
+    fn access_rules_that_are_not_enforced_are_refused_by_name() {
+        let enforced = r#"{"$acl": {"$r": "$all", "$w": "ann", "$d": [], "$mw": "$admins"}}"#;
+        refuse_rules(&event("$$a", enforced)).expect("it restricts only writes");
+        assert!(refuse_rules(&event("$$$persistentsubscription-a::g-parked", enforced)).is_err());
+        for rules in [
+            r#"{"$acl": {"$r": "ann"}}"#,
+            r#"{"$acl": {"$mr": []}}"#,
+            r#"{"$acl": "$userStreamAcl"}"#,
+        ] {
             let error = refuse_rules(&event("$$a", rules)).expect_err("not supported");
             assert!(error.message().contains("$acl"), "{error}");
             refuse_rules(&event("a", rules)).expect("ordinary data");

@@ -3,6 +3,7 @@
 //!
 //! * `appender`: that task; it proposes batches and answers once they are committed
 //! * `decide`: checks ids and conditions; `tags`: tag conditions
+//! * `rules`: checks the access rules of streams, on the receiving node
 //! * `pending`: the appends that are decided but not applied yet
 //! * `forward`: requests between nodes; `errors`: conflicts and interruptions
 
@@ -11,18 +12,20 @@ mod decide;
 mod errors;
 mod forward;
 mod pending;
+mod rules;
 mod tags;
 
 use std::sync::Arc;
 
 use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::transaction::TransactionId;
 
 pub(crate) use self::appender::Appenders;
 use self::appender::{Appends, Results};
 pub use self::errors::{conflict_error, tombstoned_error};
-use self::errors::{explain_unknown, is_interruption};
+use self::errors::{explain_unknown, is_interruption, is_unchecked};
 use crate::event::{NewEvent, is_schema_exempt};
 use crate::request::{Append, AppendOutcome, Expected, IdCheck};
 use crate::store::Store;
@@ -57,12 +60,7 @@ impl Events {
         let mut checked = refusals.iter();
         appends.retain(|_| checked.next().is_some_and(Option::is_none));
         let _share = self.node.reserve_write(bytes)?;
-        let mut results = self.submit(store.location, appends, None).await.into_iter();
-        let missing = || Err(Error::internal("an append has no result"));
-        let merge = |refusal: Option<Error>| {
-            refusal.map_or_else(|| results.next().unwrap_or_else(missing), Err)
-        };
-        Ok(refusals.into_iter().map(merge).collect())
+        Ok(merge(refusals, self.submit(store.location, appends, None).await))
     }
 
     /// Validates the append of a unit of work.
@@ -149,25 +147,39 @@ impl Events {
     async fn submit(
         &self,
         location: PartitionLocation,
-        appends: Vec<Append>,
+        mut appends: Vec<Append>,
         unit: Option<TransactionId>,
     ) -> Results {
         if appends.is_empty() {
             return Vec::new();
         }
+        if self.node.feature_level() >= FeatureLevel::STREAM_RULES {
+            for append in &mut appends {
+                append.rules_checked_to = Some(if append.writer.is_some() { 0 } else { u64::MAX });
+            }
+        }
         let (deadline, list) = (self.node.default_deadline(), Arc::from(appends));
         let all = Appends { partition: location.partition, list, unit };
         let mut results = self.send(location.shard, all.clone(), deadline).await;
+        let mut needs_check = results.iter().any(is_unchecked);
+        // Every append to a stream with rules needs one check, which is no reason to back off.
+        let mut is_due = needs_check;
         loop {
             let is_repeated = |index: &usize| should_retry(&all.list[*index], &results[*index]);
             let repeated: Vec<usize> = (0..results.len()).filter(is_repeated).collect();
             let is_final = repeated.is_empty() || self.node.is_stopping();
-            if is_final || !self.node.backoff().wait_before(deadline).await {
+            if is_final || !(is_due || self.node.backoff().wait_before(deadline).await) {
                 results.iter_mut().filter_map(|it| it.as_mut().err()).for_each(explain_unknown);
                 return results;
             }
             let list = repeated.iter().map(|index| all.list[*index].clone()).collect();
-            let again = self.send(location.shard, Appends { list, ..all }, deadline).await;
+            let appends = Appends { list, ..all };
+            let again = if needs_check {
+                Box::pin(self.check_and_send(location, appends, deadline)).await
+            } else {
+                self.send(location.shard, appends, deadline).await
+            };
+            (needs_check, is_due) = (needs_check || again.iter().any(is_unchecked), false);
             for (index, result) in repeated.into_iter().zip(again) {
                 results[index] = after_retry(&results[index], result);
             }
@@ -176,6 +188,16 @@ impl Events {
 }
 
 type AppendResult = Result<AppendOutcome, Error>;
+
+/// Returns a result for each append: its refusal, or else the next of `results`.
+fn merge(refusals: Vec<Option<Error>>, results: Results) -> Results {
+    let mut results = results.into_iter();
+    let missing = || Err(Error::internal("an append has no result"));
+    let result = |refusal: Option<Error>| {
+        refusal.map_or_else(|| results.next().unwrap_or_else(missing), Err)
+    };
+    refusals.into_iter().map(result).collect()
+}
 
 fn should_retry(append: &Append, result: &AppendResult) -> bool {
     let is_safe = |error: &Error| error.kind != Kind::Unknown || append.ids != IdCheck::None;

@@ -14,6 +14,13 @@ const AGE_SECONDS_MAX: &str = "$maxAge";
 const TRUNCATE_BEFORE: &str = "$tb";
 /// Replaces the marker of a soft delete, so that readers can still tell it from a truncation.
 const DELETED_BEFORE: &str = "kontiki.deleted-before";
+/// The access rules: an object that lists users and roles for each operation.
+const RULES: &str = "$acl";
+/// The entry of a rule that stands for all users.
+const ALL_USERS: &str = "$all";
+pub(crate) const WRITE_RULE: &str = "$w";
+pub(crate) const DELETE_RULE: &str = "$d";
+pub(crate) const METADATA_RULE: &str = "$mw";
 
 #[derive(Debug, Default)]
 pub(crate) struct Metadata(Map<String, Value>);
@@ -75,9 +82,39 @@ impl Metadata {
         }
     }
 
+    /// Whether a rule excludes any user from appends, deletions or changes of the metadata.
+    pub(crate) fn has_rules(&self) -> bool {
+        [WRITE_RULE, DELETE_RULE, METADATA_RULE].into_iter().any(|rule| !self.permits(rule, &[]))
+    }
+
+    /// Whether `rule` is absent, or lists all users or one of `names`.
+    pub(crate) fn permits(&self, rule: &str, names: &[String]) -> bool {
+        lists(self.0.get(RULES).and_then(|rules| rules.get(rule)), names)
+    }
+
     fn get(&self, name: &str) -> u64 {
         self.0.get(name).and_then(Value::as_u64).unwrap_or(0)
     }
+}
+
+/// A rule is one name or an array of names. Any other value lists nobody.
+fn lists(rule: Option<&Value>, names: &[String]) -> bool {
+    let Some(rule) = rule.filter(|rule| !rule.is_null()) else { return true };
+    let entries = rule.as_array().map_or(std::slice::from_ref(rule), Vec::as_slice);
+    let mut entries = entries.iter().filter_map(Value::as_str);
+    entries.any(|entry| entry == ALL_USERS || names.iter().any(|name| name == entry))
+}
+
+/// Whether a member of `$acl` is absent or lists all users.
+#[must_use]
+pub fn permits_all(rule: Option<&Value>) -> bool {
+    lists(rule, &[])
+}
+
+/// Whether the data of a metadata event restricts who may append, delete or change the metadata.
+#[must_use]
+pub fn has_rules(data: &[u8]) -> bool {
+    Metadata::parse(data).is_ok_and(|metadata| metadata.has_rules())
 }
 
 /// Returns the limits that the data of a metadata event sets; none if it is invalid.
@@ -121,6 +158,24 @@ mod tests {
         let expected =
             serde_json::json!({"$tb": 4, DELETED_BEFORE: 4, "$maxCount": 2, "owner": "a"});
         assert_eq!(changed, expected);
+    }
+
+    #[test]
+    fn a_rule_permits_only_the_names_that_it_lists() {
+        let permits = |rule: &str| {
+            let json = format!(r#"{{"$acl": {{"$w": {rule}}}}}"#);
+            let metadata = Metadata::parse(json.as_bytes()).unwrap();
+            (metadata.permits(WRITE_RULE, &["ann".to_owned()]), metadata.has_rules())
+        };
+        for open in ["null", r#""$all""#, r#"["bob", "$all"]"#] {
+            assert_eq!(permits(open), (true, false), "{open}");
+        }
+        for listed in [r#""ann""#, r#"["bob", "ann"]"#] {
+            assert_eq!(permits(listed), (true, true), "{listed}");
+        }
+        for closed in ["[]", r#""$admins""#, r#""Ann""#, "5", r#"{"ann": true}"#] {
+            assert_eq!(permits(closed), (false, true), "{closed}");
+        }
     }
 
     #[test]

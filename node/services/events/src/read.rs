@@ -16,7 +16,7 @@ mod tags;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::{Error, Kind};
+use kontiki_shards::{Error, Kind, PartitionLocation};
 use kontiki_state::mutant::{self, Mutant};
 use tokio::time::Instant;
 
@@ -102,6 +102,17 @@ impl Events {
     ) -> Result<Page, Error> {
         self.check_read(read)?;
         let location = self.locate(store).await?;
+        self.query_at(location, read, omits_events, wait).await
+    }
+
+    /// Sends a valid read to the store's leader.
+    pub(crate) async fn query_at(
+        &self,
+        location: PartitionLocation,
+        read: &Read,
+        omits_events: bool,
+        wait: Duration,
+    ) -> Result<Page, Error> {
         let query = Query { partition: location.partition.0, read: read.clone(), omits_events };
         // Rounded up, so that a poll does not return before its time.
         let wait_ms = u32::try_from(wait.as_micros().div_ceil(1_000)).unwrap_or(u32::MAX);

@@ -1,5 +1,6 @@
 //! The requests of the event service and their results. `events.proto` documents their limits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use kontiki_state::event_filter::{EventFilter, TextMatch};
@@ -30,6 +31,31 @@ pub struct Append {
     /// The KurrentDB gateway sets it, so it also selects the default size limit of that protocol.
     #[n(4)]
     pub allows_reserved: bool,
+    /// The access rules up to this position permit the append. The service sets it, except below
+    /// the feature level of these rules.
+    #[n(5)]
+    pub rules_checked_to: Option<u64>,
+    /// The client, unless it is exempt from the access rules of streams. The session sets it.
+    #[cbor(skip)]
+    pub writer: Option<Writer>,
+}
+
+/// A client to which the access rules in the metadata of streams apply.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Writer {
+    /// The user's name, followed by its roles. A rule can list either.
+    pub(crate) names: Arc<[String]>,
+    /// Whether the append is a soft delete or a tombstone, for which `$d` is the rule.
+    pub(crate) is_deleting: bool,
+}
+
+impl Writer {
+    /// Describes a user with these roles.
+    #[must_use]
+    pub fn new(user: &str, roles: &[String]) -> Self {
+        let names = std::iter::once(user.to_owned()).chain(roles.iter().cloned()).collect();
+        Self { names, is_deleting: false }
+    }
 }
 
 /// The state that a stream must have. No value accepts a tombstoned stream.

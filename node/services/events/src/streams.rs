@@ -6,7 +6,7 @@ use crate::append::{conflict_error, tombstoned_error};
 use crate::event::{METADATA_PREFIX, METADATA_TYPE, NewEvent, TOMBSTONE_TYPE};
 use crate::metadata::{Metadata, SOFT_DELETED};
 use crate::request::{
-    Append, AppendOutcome, Conflict, Expected, LimitChanges, Read, Source, StreamStatus,
+    Append, AppendOutcome, Conflict, Expected, LimitChanges, Read, Source, StreamStatus, Writer,
 };
 use crate::{Events, validate};
 
@@ -23,13 +23,14 @@ impl Events {
         store: &str,
         stream: &str,
         changes: LimitChanges,
+        writer: Option<Writer>,
     ) -> Result<(), Error> {
         validate::ordinary_stream(stream)?;
         if let Some(revision) = changes.truncate_before.filter(|it| *it >= SOFT_DELETED) {
             let expected = "a revision: delete the stream to remove all its events";
             return Err(Error::invalid("truncate_before", revision, expected));
         }
-        match self.change_metadata(store, stream, Expected::Any, changes).await? {
+        match self.change_metadata(store, stream, Expected::Any, changes, writer).await? {
             AppendOutcome::Appended(_) => Ok(()),
             AppendOutcome::Conflict(_) => Err(tombstoned_error(stream)),
         }
@@ -45,17 +46,20 @@ impl Events {
         stream: &str,
         expected: Expected,
         is_permanent: bool,
+        writer: Option<Writer>,
     ) -> Result<AppendOutcome, Error> {
         validate::ordinary_stream(stream)?;
+        let writer = writer.map(|writer| Writer { is_deleting: true, ..writer });
         if !is_permanent {
             let changes =
                 LimitChanges { truncate_before: Some(SOFT_DELETED), ..LimitChanges::default() };
-            return self.change_metadata(store, stream, expected, changes).await;
+            return self.change_metadata(store, stream, expected, changes, writer).await;
         }
         let events = vec![self.system_event(stream.to_owned(), TOMBSTONE_TYPE)];
         let conditions = vec![(stream.to_owned(), expected)];
         let location = self.locate(store).await?;
-        self.append_one(location, Append { events, conditions, ..Append::default() }, None).await
+        let append = Append { events, conditions, writer, ..Append::default() };
+        self.append_one(location, append, None).await
     }
 
     /// Appends a changed copy of the stream's newest metadata, which keeps a client's own members.
@@ -65,6 +69,7 @@ impl Events {
         stream: &str,
         expected: Expected,
         changes: LimitChanges,
+        writer: Option<Writer>,
     ) -> Result<AppendOutcome, Error> {
         let location = self.locate(store).await?;
         let name = format!("{METADATA_PREFIX}{stream}");
@@ -82,7 +87,7 @@ impl Events {
             let events = vec![NewEvent { data: metadata.encode(), ..event }];
             let conditions =
                 vec![(stream.to_owned(), expected), (name.clone(), Expected::Count(count))];
-            let append = Append { events, conditions, ..Append::default() };
+            let append = Append { events, conditions, writer: writer.clone(), ..Append::default() };
             let outcome = self.append_one(location, append, None).await?;
             let AppendOutcome::Conflict(failed) = outcome else { return Ok(outcome) };
             conflicts = failed;

@@ -45,7 +45,7 @@ pub(crate) fn tag_query(query: &TagQuery) -> Result<(), Error> {
 
 /// Checks an append whose events have their ids, and returns the size of its records.
 pub(crate) fn append(append: &Append, bytes_max: usize) -> Result<usize, Error> {
-    let Append { events, conditions, tag_condition, ids, allows_reserved } = append;
+    let Append { events, conditions, tag_condition, ids, allows_reserved, .. } = append;
     count("the number of events", events.len(), 0, EVENTS_MAX)?;
     count("the number of conditions", conditions.len(), 0, CONDITIONS_MAX)?;
     for (index, new) in events.iter().enumerate() {

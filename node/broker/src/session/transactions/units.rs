@@ -21,7 +21,13 @@ impl Session {
         let result = match self.check_unit(Verb::CommitUnit, &mut unit) {
             Ok(()) => {
                 spans = spans::unit(self.caller.protocol, &unit);
-                Box::pin(self.services.transactions.commit_unit(unit)).await
+                let store = appended_store(&unit);
+                let result = Box::pin(self.services.transactions.commit_unit(unit)).await;
+                if let Some(store) = store {
+                    let store = kontiki_events::store_name(&store);
+                    self.audit_stream_denial(store, result.as_ref().err());
+                }
+                result
             }
             Err(error) => Err(error),
         };
@@ -102,9 +108,18 @@ impl Session {
             UnitWrite::Append { append, .. } if append.allows_reserved => {
                 Err(self.denied(format_args!("append to reserved streams in a unit of work")))
             }
-            UnitWrite::Append { store, .. } => {
+            UnitWrite::Append { store, append } => {
+                append.writer = self.stream_writer();
                 caller.authorize_verb(Verb::AppendEvents, kontiki_events::store_name(store))
             }
         }
     }
+}
+
+/// Returns the store of the unit's append, if it has one.
+fn appended_store(unit: &Unit) -> Option<String> {
+    unit.writes.iter().find_map(|write| {
+        let UnitWrite::Append { store, .. } = write else { return None };
+        Some(store.clone())
+    })
 }

@@ -29,7 +29,7 @@ pub(crate) fn append_from_wire(wire: v1::AppendRequest) -> Result<(String, Appen
         conditions: conditions.into_iter().enumerate().map(condition).collect::<Result<_, _>>()?,
         tag_condition: tag_condition.map(tags),
         ids: IdCheck::Content,
-        allows_reserved: false,
+        ..Append::default()
     };
     Ok((store, append))
 }

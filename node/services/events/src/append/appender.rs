@@ -26,7 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::decide::{Decider, Decision, Failure};
-use super::errors::{interrupted, postponed};
+use super::errors::{interrupted, is_unchecked, postponed, unchecked};
 use super::pending::Pending;
 use crate::Events;
 use crate::event::NewEvent;
@@ -264,8 +264,13 @@ impl<'a> Appender<'a> {
         let (view, space) = self.target.replica.view();
         let keys = IndexKeys { space, partition: self.target.partition };
         let (index, now_ms) = (EventIndex { view: &*view, keys }, self.target.node.time_ms());
-        let mut decisions = Vec::with_capacity(appends.list.len());
+        let mut decisions: Vec<(u64, Decision)> = Vec::with_capacity(appends.list.len());
         for append in &*appends.list {
+            // Later appends must not overtake one that its node repeats.
+            if decisions.last().is_some_and(|(_, decision)| is_unchecked(decision)) {
+                decisions.push((self.proposed, Err(unchecked())));
+                continue;
+            }
             if *rows >= ROUND_ROWS_MAX {
                 decisions.push((self.proposed, Err(postponed())));
                 continue;

@@ -8,6 +8,7 @@ use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{IdDigest, IdRow};
 
+use super::errors::unchecked;
 use super::pending::Pending;
 use super::tags::{SCAN_ROWS_MAX, TagCheck, TagScan};
 use crate::event::{METADATA_PREFIX, NewEvent, TOMBSTONE_TYPE};
@@ -54,6 +55,10 @@ impl Decider<'_> {
         }
         let mut rows = BTreeMap::new();
         let mut conflicts = self.check_streams(append, &mut rows)?;
+        let checked_to = append.rules_checked_to;
+        if checked_to.is_some_and(|to| rows.values().any(|row| row.rules_position > to)) {
+            return Ok(Err(unchecked()));
+        }
         if let Some((after, query)) = &append.tag_condition {
             let scan = TagScan { pending: self.pending, index: self.index, now_ms: self.now_ms };
             match scan.check(*after, query, self.rows)? {
@@ -69,7 +74,7 @@ impl Decider<'_> {
         }
         let mut streams = Revisions::default();
         for (event, id) in append.events.iter().zip(ids) {
-            streams.set(&event.stream, self.add(event, id, &mut rows)?);
+            streams.set(&event.stream, self.add(event, id, &mut rows, checked_to.is_some())?);
         }
         let (position, streams) = (self.pending.end, streams.list);
         Ok(Ok(AppendOutcome::Appended(Appended { position, streams, is_duplicate: false })))
@@ -136,18 +141,27 @@ impl Decider<'_> {
         event: &NewEvent,
         id: IdDigest,
         rows: &mut BTreeMap<&str, StreamRow>,
+        marks_rules: bool,
     ) -> Result<u64, Error> {
         let missing = || Error::internal("the stream of an event was not read");
         let described = event.stream.strip_prefix(METADATA_PREFIX);
         if let Some(name) = described {
             let row = rows.get_mut(name).ok_or_else(missing)?;
-            Metadata::parse(&event.data)?.apply_to(row);
+            let metadata = Metadata::parse(&event.data)?;
+            metadata.apply_to(row);
+            if marks_rules {
+                row.rules_position = if metadata.has_rules() { self.pending.end + 1 } else { 0 };
+            }
             self.pending.put_stream(name, *row, true);
         }
         let row = rows.get_mut(&*event.stream).ok_or_else(missing)?;
         let (revision, is_tombstone) = (row.count, event.event_type == TOMBSTONE_TYPE);
         row.status = if is_tombstone { StreamStatus::Tombstoned } else { StreamStatus::Exists };
         (row.count, row.position) = (revision + 1, self.pending.end + 1);
+        if is_tombstone {
+            // Every later write is refused, whoever sends it.
+            row.rules_position = 0;
+        }
         if described.is_some() {
             // Only the newest metadata applies.
             row.count_max = 1;

@@ -33,9 +33,10 @@ pub fn tombstoned_error(stream: &str) -> Error {
     Error::new(Kind::Conflict, Code::STREAM_TOMBSTONED, detail)
 }
 
-/// Whether a change of the store's leader caused an error.
+/// Whether a change of the store's leader, or of a stream's access rules, caused an error.
 pub(super) fn is_interruption(error: &Error) -> bool {
-    let codes = [Code::NOT_READY, Code::SHARD_FAILED, Code::OUTCOME_UNKNOWN];
+    let codes =
+        [Code::NOT_READY, Code::SHARD_FAILED, Code::OUTCOME_UNKNOWN, Code::PERMISSIONS_CHANGED];
     error.kind == Kind::NotLeader || codes.contains(&error.code)
 }
 
@@ -48,6 +49,16 @@ pub(super) fn interrupted() -> Error {
 pub(super) fn postponed() -> Error {
     let detail = "the append was not stored, because the store is busy with tag conditions: retry";
     Error::new(Kind::Unavailable, Code::NOT_READY, detail)
+}
+
+/// Returns the error for an append that must be checked against the access rules of its streams.
+pub(super) fn unchecked() -> Error {
+    let detail = "the append was not stored, because the $acl of a stream is changing: retry";
+    Error::new(Kind::Unavailable, Code::PERMISSIONS_CHANGED, detail)
+}
+
+pub(super) fn is_unchecked<T>(result: &Result<T, Error>) -> bool {
+    result.as_ref().is_err_and(|error| error.code == Code::PERMISSIONS_CHANGED)
 }
 
 /// Replaces the advice for producers in a timeout with that for appends.

@@ -55,6 +55,9 @@ pub struct StreamRow {
     /// Events with a lower revision are hidden. A soft delete sets it to `count`.
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub truncate_before: u64,
+    /// The position of the newest metadata event if that restricts who may write; otherwise 0.
+    #[cbor(n(6), with = "crate::codec::unset", has_nil)]
+    pub rules_position: u64,
 }
 
 impl StreamRow {
