@@ -8,6 +8,8 @@ import json
 import os
 import subprocess
 import sys
+import urllib.error
+import urllib.request
 import uuid
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -201,6 +203,26 @@ def check_access_rules_are_stored_without_authentication() -> None:
     stream, rules = unique(), {"$acl": {"$r": "ann"}}
     client.set_stream_metadata(stream, metadata=rules)
     assert client.get_stream_metadata(stream)[0] == rules
+
+
+def check_appends_over_http() -> None:
+    stream, data = unique(), b'{"total": 1.10}'
+    headers = {
+        "Content-Type": "application/json",
+        "ES-EventType": "Paid",
+        "ES-ExpectedVersion": "-1",
+    }
+    request = urllib.request.Request(
+        f"http://{NODES[0]}/streams/{stream}", data, headers
+    )
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(request, timeout=TIMEOUT_S) as response:
+        assert response.status == 201
+    with raises(urllib.error.HTTPError, "400: Wrong expected EventNumber"):
+        opener.open(request, timeout=TIMEOUT_S)
+    assert [(each.type, each.data) for each in client.get_stream(stream)] == [
+        ("Paid", data)
+    ]
 
 
 def check_appends_to_several_streams() -> None:

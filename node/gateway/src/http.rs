@@ -19,6 +19,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use http::{Request, Response};
 use http_body_util::Full;
 pub use hyper::body::Incoming;
+pub use hyper::ext::ReasonPhrase;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};

@@ -98,6 +98,7 @@ impl Tls {
         let current = self.configs();
         TlsAcceptor::from(Arc::clone(match kind {
             ListenerKind::Clients => &current.clients,
+            ListenerKind::GrpcAndHttp => &current.grpc_and_http,
             ListenerKind::Http => &current.http,
             ListenerKind::Nodes => &current.nodes,
         }))

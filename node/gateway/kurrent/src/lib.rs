@@ -9,6 +9,7 @@
 //! | `persistent` | persistent subscriptions |
 //! | `projection` | the streams `$ce-CATEGORY` and `$et-TYPE` |
 //! | `discovery` | the nodes and the methods that clients can use |
+//! | `http_api` | appends and the liveness probe over plain HTTP |
 //! | `routes`, `authentication` | the services of a listener, and the session of a call |
 //! | `responses` | the byte limit of a call's queued responses |
 //! | `event`, `id`, `link`, `filter`, `error` | conversions |
@@ -24,6 +25,7 @@ mod error;
 mod event;
 mod filter;
 mod gateway;
+mod http_api;
 mod id;
 mod link;
 mod options;

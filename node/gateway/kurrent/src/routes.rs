@@ -1,4 +1,4 @@
-//! The gRPC services of a KurrentDB listener.
+//! The services of a KurrentDB listener.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -16,6 +16,7 @@ use tonic::service::Routes;
 use crate::authentication::{Authenticated, Authenticator};
 use crate::error::unsupported;
 use crate::gateway::Gateway;
+use crate::http_api::{Dispatcher, HttpApi};
 use crate::options::Options;
 use crate::projection::service::{self as projections, EnableOnly};
 use crate::wire::features::server_features_server::ServerFeaturesServer;
@@ -70,7 +71,7 @@ pub fn routes(
         }};
     }
     let (data, admin) = (limits.message_bytes_max, limits.admin_message_bytes_max);
-    Routes::new(service!(StreamsServer, streams, data, is_public: false))
+    let grpc = Routes::new(service!(StreamsServer, streams, data, is_public: false))
         .add_service(service!(StreamsServiceServer, records, data, is_public: false))
         .add_service(service!(PersistentSubscriptionsServer, persistent, admin, is_public: false))
         .add_service(service!(GossipServer, discovery, PUBLIC_BYTES_MAX, is_public: true))
@@ -79,7 +80,9 @@ pub fn routes(
         .add_service(Refused::<0>)
         .add_service(Refused::<1>)
         .add_service(Refused::<2>)
-        .prepare()
+        .prepare();
+    let dispatcher = Dispatcher { grpc, http: Arc::new(HttpApi { authenticator, gateway }) };
+    Routes::from(Routes::default().into_axum_router().fallback_service(dispatcher)).prepare()
 }
 
 /// Refuses every call of the service at this index of [`REFUSED`].

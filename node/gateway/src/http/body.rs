@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body;
 use kontiki_broker::memory::{Memory, Purpose, Share, UnreadResponse};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -32,13 +32,13 @@ pub struct BodyLimits {
 
 /// The reason why a request body was not read. Each gateway maps it to its own protocol's error.
 #[derive(Debug)]
-pub enum BodyError {
+pub enum BodyError<E = hyper::Error> {
     /// The body exceeds [`BodyLimits::bytes_max`].
     TooLarge,
     /// The body did not arrive within [`BodyLimits::timeout`].
     Timeout,
     /// The chunked encoding is invalid, or the connection failed.
-    Read(hyper::Error),
+    Read(E),
     /// The memory budget is exhausted.
     Memory(kontiki_broker::Error),
 }
@@ -48,11 +48,11 @@ pub enum BodyError {
 ///
 /// # Errors
 /// See [`BodyError`].
-pub async fn read_body(
-    mut body: Incoming,
+pub async fn read_body<B: Body<Data = Bytes> + Unpin>(
+    mut body: B,
     memory: &Arc<Memory>,
     limits: BodyLimits,
-) -> Result<(Bytes, Share), BodyError> {
+) -> Result<(Bytes, Share), BodyError<B::Error>> {
     if limits.rejects_early && body.size_hint().lower() > limits.bytes_max as u64 {
         return Err(BodyError::TooLarge);
     }
@@ -77,7 +77,7 @@ pub async fn read_body(
         }
         Ok((Bytes::from(all), share))
     };
-    tokio::time::timeout(limits.timeout, collect).await.map_err(|_| BodyError::Timeout)?
+    tokio::time::timeout(limits.timeout, collect).await.unwrap_or(Err(BodyError::Timeout))
 }
 
 /// Returns a response body that counts against `memory` until it is written.

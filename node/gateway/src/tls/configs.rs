@@ -15,6 +15,8 @@ use super::options::TlsOptions;
 pub enum ListenerKind {
     /// A listener for clients, which may present a certificate.
     Clients,
+    /// Like `Clients`, but it serves HTTP/1.1 as well as HTTP/2.
+    GrpcAndHttp,
     /// A listener for the console and other HTTP endpoints. No client certificate is requested.
     Http,
     /// A listener for other nodes, which must present a certificate if `tls.authority_file` is set.
@@ -25,6 +27,7 @@ pub enum ListenerKind {
 #[derive(Debug)]
 pub(super) struct TlsConfigs {
     pub(super) clients: Arc<ServerConfig>,
+    pub(super) grpc_and_http: Arc<ServerConfig>,
     pub(super) http: Arc<ServerConfig>,
     pub(super) nodes: Arc<ServerConfig>,
     pub(super) dial: Arc<ClientConfig>,
@@ -34,9 +37,15 @@ pub(super) struct TlsConfigs {
 impl TlsConfigs {
     pub(super) fn new(options: &TlsOptions, bundle: Bundle) -> Result<Self, String> {
         Ok(Self {
-            clients: server_config(options, &bundle, ListenerKind::Clients, b"h2")?,
-            http: server_config(options, &bundle, ListenerKind::Http, b"http/1.1")?,
-            nodes: server_config(options, &bundle, ListenerKind::Nodes, b"h2")?,
+            clients: server_config(options, &bundle, ListenerKind::Clients, &["h2"])?,
+            grpc_and_http: server_config(
+                options,
+                &bundle,
+                ListenerKind::GrpcAndHttp,
+                &["h2", "http/1.1"],
+            )?,
+            http: server_config(options, &bundle, ListenerKind::Http, &["http/1.1"])?,
+            nodes: server_config(options, &bundle, ListenerKind::Nodes, &["h2"])?,
             dial: client_config(&bundle)?,
             bundle,
         })
@@ -51,7 +60,7 @@ fn server_config(
     options: &TlsOptions,
     bundle: &Bundle,
     kind: ListenerKind,
-    protocol: &[u8],
+    protocols: &[&str],
 ) -> Result<Arc<ServerConfig>, String> {
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
@@ -70,7 +79,7 @@ fn server_config(
         let why = format!("key does not match the certificate: {error}");
         setting_error("key_file", options.key_file.as_deref(), &why)
     })?;
-    config.alpn_protocols = vec![protocol.to_vec()];
+    config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     Ok(Arc::new(config))
 }
 

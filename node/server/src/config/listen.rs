@@ -78,7 +78,8 @@ impl ListenProtocol {
     #[must_use]
     pub fn purpose(self) -> ListenerKind {
         match self {
-            Self::Grpc | Self::Kafka | Self::Amqp | Self::Kurrentdb => ListenerKind::Clients,
+            Self::Grpc | Self::Kafka | Self::Amqp => ListenerKind::Clients,
+            Self::Kurrentdb => ListenerKind::GrpcAndHttp,
             Self::Sqs | Self::Management | Self::Registry => ListenerKind::Http,
         }
     }

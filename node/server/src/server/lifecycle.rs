@@ -204,7 +204,7 @@ async fn serve_clients(
         ListenProtocol::Kurrentdb => {
             let clients = listeners::client_server(&config.server.client, &config.grpc);
             let routes = kontiki_kurrent::routes(broker, &config.kurrentdb, &config.grpc, name);
-            kontiki_grpc::serve(clients, acceptor, routes, stop).await?;
+            kontiki_grpc::serve(clients.accept_http1(true), acceptor, routes, stop).await?;
         }
         ListenProtocol::Kafka => {
             kontiki_kafka::serve(broker, &config.kafka, name, acceptor, stop).await;
