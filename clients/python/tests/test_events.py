@@ -223,3 +223,16 @@ def test_a_feed_copies_the_selected_events_to_a_queue(client, store, name, start
     client.delete_feed(name, missing_ok=True)
     with pytest.raises(kontiki.NotFoundError):
         client.describe_feed(name)
+
+
+def test_a_skip_omits_only_the_record_at_which_a_feed_is_paused(client, store, name):
+    client.create_queue(name, settings={"message_bytes_max": 2048})
+    store.append([NewEvent("a", "T", "x" * 4096), NewEvent("a", "T", "small")])
+    client.create_feed(name, store.name, name)
+    wait_until(lambda: "skip" in client.describe_feed(name).partitions[0].error)
+    [paused] = client.describe_feed(name).partitions
+    with pytest.raises(kontiki.ConflictError):
+        client.skip_feed_record(name, paused.topic, paused.partition, paused.offset + 1)
+    client.skip_feed_record(name, paused.topic, paused.partition, paused.offset)
+    wait_until(lambda: client.describe_feed(name).partitions[0].offset == 2)
+    assert [message.body for message in client.receive(name, max_messages=9)] == [b"small"]

@@ -89,6 +89,22 @@ class FeedCalls:
         )
         return FeedInfo(feed.pattern, feed.queue, partitions)
 
+    def skip_feed_record(self, name: str, topic: str, partition: int, offset: int) -> None:
+        """Omits the invalid or oversized record at which a feed is paused. It stays in its topic.
+
+        `describe_feed` has the arguments, in the partition whose `error` names the record.
+
+        Raises:
+            ConflictError: The feed is not paused at exactly this record.
+        """
+        request = pb.SkipFeedRecordRequest(
+            subscription=name, topic=topic, partition=partition, offset=offset
+        )
+        # A retry after a lost response would report a conflict although the record is skipped.
+        self._connection.call(
+            "Feeds/SkipFeedRecord", request, pb.SkipFeedRecordResponse, idempotent=False
+        )
+
     def delete_feed(self, name: str, *, missing_ok: bool = False) -> None:
         """Deletes a feed. Its queue and the messages in it remain."""
         try:
