@@ -10,7 +10,7 @@ CONFIGS = {
     "cleanup.policy": ["compact", "delete", "delete,compact", "", "x"],
     "max.message.bytes": ["100000", "0", "-1"],
     "compression.type": ["zstd", "producer", "uncompressed", ""],
-    "min.insync.replicas": ["1", "0", "-1"],
+    "min.insync.replicas": ["1", "2", "3", "0", "-1"],
     "segment.bytes": ["10000000", "0", "-1"],
     "segment.ms": ["600000", "0", "-1"],
     "delete.retention.ms": ["1000", "0", "-1"],

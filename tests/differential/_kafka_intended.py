@@ -433,6 +433,14 @@ REFUSED = [
 # Decisions that docs/clients/kafka.md explains.
 DESIGN = [
     Intended(
+        "One replica cannot meet min.insync.replicas=3. Kafka silently uses 1",
+        r"(CreateTopics|AlterConfigs|IncrementalAlterConfigs)\.\w+\.ErrorCode",
+        lambda d: (
+            d.kontiki == 40 and "min.insync.replicas=3" in d.field("ErrorMessage", 1)
+        ),
+        diverges=True,
+    ),
+    Intended(
         "An unknown producer's batch must not overtake one that has failed",
         "PartitionResponses.ErrorCode",
         lambda d: d.kontiki == 19 and d.batch().get("BaseSequence"),
