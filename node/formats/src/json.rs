@@ -33,7 +33,7 @@ mod violation;
 
 use serde_json::Value;
 
-use self::build::{Undeclared, build};
+use self::build::build;
 use self::compatibility::Rules;
 pub use self::cost::BatchBudget;
 use self::graph::Graph;
@@ -48,10 +48,7 @@ use crate::value::JsonValue;
 /// A parsed JSON Schema.
 pub(crate) struct Json {
     canonical: String,
-    /// The graph that validates.
     graph: Graph,
-    /// The graph that Confluent's registry would compare, if that ignores keywords of `graph`.
-    draft7: Option<Graph>,
     /// The plan of each subschema of `graph`; empty if that has an obstacle.
     plans: Vec<Plan>,
 }
@@ -66,22 +63,15 @@ impl Json {
             let named = |error| SchemaError(format!("in the reference {name:?}: {error}"));
             documents.push((*name, document.map_err(named)?));
         }
-        let (mut graph, mut draft7) = (build(&root, &documents, Undeclared::Draft7)?, None);
-        // If the newer keywords cannot be enforced, they remain annotations, as in draft 7.
-        if graph.has_newer_keywords
-            && let Ok(extended) = build(&root, &documents, Undeclared::Extended)
-            && extended.obstacle.is_none()
-        {
-            draft7 = Some(std::mem::replace(&mut graph, extended));
-        }
+        let graph = build(&root, &documents)?;
         let count = if graph.obstacle.is_some() { 0 } else { graph.nodes.len() };
         let plans = (0..count).map(|id| Plan::new(&graph, id)).collect();
-        Ok(Self { canonical, graph, draft7, plans })
+        Ok(Self { canonical, graph, plans })
     }
 
     pub(crate) fn bytes(&self) -> usize {
         let plans: usize = self.plans.iter().map(Plan::bytes).sum();
-        self.graph.bytes + self.draft7.as_ref().map_or(0, |graph| graph.bytes) + plans
+        self.graph.bytes + plans
     }
 
     pub(crate) fn check_references(&self) -> Result<(), SchemaError> {
@@ -93,14 +83,10 @@ impl Json {
     }
 
     pub(crate) fn is_portable(&self) -> bool {
-        let graph = self.compared();
+        let graph = &self.graph;
         graph.obstacle.is_none()
             && graph.has_portable_patterns
             && graph.nodes.len() <= PORTABLE_SUBSCHEMAS_MAX
-    }
-
-    fn compared(&self) -> &Graph {
-        self.draft7.as_ref().unwrap_or(&self.graph)
     }
 
     pub(crate) fn canonical(&self) -> &str {
@@ -115,7 +101,7 @@ impl Json {
     }
 
     pub(crate) fn can_read(&self, writer: &Self) -> Vec<Incompatibility> {
-        compatibility::compare(writer.compared(), self.compared(), Rules::Confluent)
+        compatibility::compare(&writer.graph, &self.graph, Rules::Confluent)
     }
 
     pub(crate) fn can_validate(&self, writer: &Self) -> Vec<Incompatibility> {

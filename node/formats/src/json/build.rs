@@ -17,31 +17,7 @@ use super::resolve::{Located, Resolver};
 use crate::error::{SchemaError, truncate};
 use crate::value::push_segment;
 
-/// The assertions of draft 2020-12 that draft 7 lacks.
-const NEWER_KEYWORDS: [&str; 7] = [
-    "dependentRequired",
-    "dependentSchemas",
-    "maxContains",
-    "minContains",
-    "prefixItems",
-    "unevaluatedItems",
-    "unevaluatedProperties",
-];
-
-/// The meaning of a schema that declares no draft.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Undeclared {
-    /// As for Confluent.
-    Draft7,
-    /// Draft 7 with [`NEWER_KEYWORDS`].
-    Extended,
-}
-
-pub(super) fn build(
-    root: &Value,
-    dependencies: &[(&str, Value)],
-    undeclared: Undeclared,
-) -> Result<Graph, SchemaError> {
+pub(super) fn build(root: &Value, dependencies: &[(&str, Value)]) -> Result<Graph, SchemaError> {
     let resolver = Resolver::new(root, dependencies).map_err(SchemaError)?;
     let obstacle = resolver
         .unsupported_draft()
@@ -49,7 +25,6 @@ pub(super) fn build(
     let root = resolver.root();
     let mut builder = Builder {
         resolver,
-        undeclared,
         graph: Graph { obstacle, ..Graph::default() },
         found: vec![(root, "#".to_owned())],
         ids: HashMap::from([(std::ptr::from_ref(root.value), 0)]),
@@ -75,7 +50,6 @@ pub(super) fn build(
 
 struct Builder<'a> {
     resolver: Resolver<'a>,
-    undeclared: Undeclared,
     graph: Graph,
     /// Each subschema with its location, by id. Those after `current` are not read yet.
     found: Vec<(Located<'a>, String)>,
@@ -100,13 +74,6 @@ impl<'a> Builder<'a> {
         if self.graph.obstacle.is_none() {
             self.graph.obstacle = Some(truncate(format!("at {:?}: {reason}", self.location())));
         }
-    }
-
-    /// Whether the current subschema is read with those of [`NEWER_KEYWORDS`] that `draft` has.
-    fn has_keywords_of(&self, draft: Draft) -> bool {
-        self.resolver.draft(self.schema()) >= draft
-            || (self.undeclared == Undeclared::Extended
-                && self.resolver.has_default_draft(self.schema()))
     }
 
     fn pattern(&mut self, source: &str) -> Arc<Pattern> {
@@ -145,14 +112,12 @@ impl<'a> Builder<'a> {
             Err(Defect::Malformed(reason)) => return Err(reason),
             Err(Defect::OutOfRange(reason)) => self.obstruct(&reason),
         }
-        self.graph.has_newer_keywords |= self.resolver.has_default_draft(schema)
-            && NEWER_KEYWORDS.iter().any(|keyword| value.get(*keyword).is_some());
         let mut node = Node { has_default: value.get("default").is_some(), ..Node::default() };
         if let Some(reference) = value["$ref"].as_str() {
             node.reference = self.reference(reference)?;
         }
         // Older drafts ignore the keywords beside `$ref`.
-        if node.reference.is_none() || self.has_keywords_of(Draft::V2019_09) {
+        if node.reference.is_none() || draft >= Draft::V2019_09 {
             self.read_scalars(&mut node, draft);
             self.read_combinations(&mut node, draft)?;
             self.read_object(&mut node, draft)?;
@@ -163,7 +128,7 @@ impl<'a> Builder<'a> {
     }
 
     fn read_scalars(&mut self, node: &mut Node, draft: Draft) {
-        let (value, counts_matches) = (self.schema().value, self.has_keywords_of(Draft::V2019_09));
+        let (value, counts_matches) = (self.schema().value, draft >= Draft::V2019_09);
         node.is_connect_bytes = value["connect.type"] == "bytes";
         let names = value["type"].as_array().map_or(std::slice::from_ref(&value["type"]), |a| a);
         for (kind, _) in TYPES.iter().filter(|(_, name)| names.iter().any(|found| found == name)) {
@@ -227,7 +192,7 @@ impl<'a> Builder<'a> {
             node.property_names = self.single("propertyNames")?;
         }
         let mut keywords = vec!["dependencies"];
-        if self.has_keywords_of(Draft::V2019_09) {
+        if draft >= Draft::V2019_09 {
             node.unevaluated_properties = self.single("unevaluatedProperties")?;
             keywords.extend(["dependentRequired", "dependentSchemas"]);
         }
@@ -247,7 +212,7 @@ impl<'a> Builder<'a> {
     fn read_array(&mut self, node: &mut Node, draft: Draft) -> Result<(), String> {
         let value = self.schema().value;
         node.has_unique_items = value["uniqueItems"] == true;
-        let has_prefix = self.has_keywords_of(Draft::V2020_12) && !value["items"].is_array();
+        let has_prefix = draft >= Draft::V2020_12 && !value["items"].is_array();
         (node.prefix_items, node.items) = if has_prefix {
             (self.list("prefixItems")?, self.single("items")?)
         } else if value["items"].is_array() {
@@ -258,7 +223,7 @@ impl<'a> Builder<'a> {
         if draft >= Draft::V6 {
             node.contains = self.single("contains")?;
         }
-        if self.has_keywords_of(Draft::V2019_09) {
+        if draft >= Draft::V2019_09 {
             node.unevaluated_items = self.single("unevaluatedItems")?;
         }
         Ok(())

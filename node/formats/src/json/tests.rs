@@ -118,17 +118,6 @@ fn a_dynamic_reference_resolves_to_the_top_level_schema() {
 }
 
 #[test]
-fn newer_keywords_without_a_declared_draft_see_the_siblings_of_a_reference() {
-    let text = json!({
-        "definitions": {"a": {"properties": {"a": {}}}}, "unevaluatedProperties": false,
-        "allOf": [{"$ref": "#/definitions/a", "properties": {"b": {}}}]
-    });
-    let schema = Schema::parse(Format::Json, &text.to_string(), &[]).unwrap();
-    assert_eq!(validate(&schema, &json!({"a": 1, "b": 2})), Ok(()));
-    assert!(validate(&schema, &json!({"c": 1})).is_err());
-}
-
-#[test]
 fn a_violation_names_the_field_but_not_the_value() {
     let payload = json!({
         "type": "object", "required": ["source"], "additionalProperties": false,

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{DRAFT_7, accepts, obstacle, parse, validate};
+use super::{DRAFT_7, DRAFT_2020, accepts, obstacle, parse, validate};
 
 #[test]
 fn a_schema_that_cannot_be_enforced_is_stored_and_compared() {
@@ -40,14 +40,19 @@ fn only_an_import_can_refer_to_an_unknown_url() {
 }
 
 #[test]
-fn without_a_draft_newer_keywords_are_enforced_but_not_compared() {
-    let tuple = |first: &str| json!({"type": "array", "prefixItems": [{"type": first}]});
-    let mut numbers = tuple("number");
-    assert!(accepts(&numbers, &json!([1])) && !accepts(&numbers, &json!(["a"])));
-    assert_eq!(parse(&numbers).can_read(&parse(&tuple("string"))), []);
-    assert_ne!(parse(&numbers).can_validate(&parse(&tuple("string"))), []);
-    numbers["$schema"] = DRAFT_7.into();
-    assert!(accepts(&numbers, &json!(["a"])));
+fn without_a_draft_newer_keywords_are_ignored_as_in_draft_7() {
+    let beside = json!({"$ref": "#/$defs/a", "$defs": {"a": {}}, "minItems": 1, "minContains": 1});
+    for (mut schema, value) in [
+        (json!({"prefixItems": [{"type": "number"}]}), json!(["a"])),
+        (json!({"dependentRequired": {"a": ["b"]}}), json!({"a": 1})),
+        (json!({"unevaluatedProperties": false}), json!({"a": 1})),
+        (json!({"contains": {"type": "number"}, "maxContains": 1}), json!([1, 2])),
+        (beside, json!([])),
+    ] {
+        assert!(accepts(&schema, &value), "{schema}");
+        schema["$schema"] = DRAFT_2020.into();
+        assert!(!accepts(&schema, &value), "{schema}");
+    }
 }
 
 #[test]
