@@ -5,6 +5,7 @@
 //! 14 schema   0 ids        []
 //!             1 definition [id u32]
 //!             2 retired    [id u32] the id of a permanently deleted schema
+//!             Outside the default context, [0][context] follows these ids.
 //! 15 subject  0 settings   [name]
 //!             1 version    [name][0][version u32]
 //!             2 converter  [name][0][from][0][to]
@@ -29,16 +30,23 @@ pub fn ids(space: Space) -> Bytes {
     build(space, SCHEMA, 0, &[])
 }
 
+fn build_with_id(space: Space, sub_kind: u8, id: u32, context: Option<&str>) -> Bytes {
+    match context {
+        None => build(space, SCHEMA, sub_kind, &[&id.to_be_bytes()]),
+        Some(context) => build(space, SCHEMA, sub_kind, &[&id.to_be_bytes(), context.as_bytes()]),
+    }
+}
+
 /// Key of a schema's definition.
 #[must_use]
-pub fn definition(space: Space, id: u32) -> Bytes {
-    build(space, SCHEMA, 1, &[&id.to_be_bytes()])
+pub fn definition(space: Space, id: u32, context: Option<&str>) -> Bytes {
+    build_with_id(space, 1, id, context)
 }
 
 /// Key of the row that reserves the id of a permanently deleted schema.
 #[must_use]
-pub fn retired(space: Space, id: u32) -> Bytes {
-    build(space, SCHEMA, 2, &[&id.to_be_bytes()])
+pub fn retired(space: Space, id: u32, context: Option<&str>) -> Bytes {
+    build_with_id(space, 2, id, context)
 }
 
 /// Key of a subject's settings. The empty name stands for the registry.
@@ -75,10 +83,12 @@ mod tests {
     #[test]
     fn keys_are_frozen_and_backed_up() {
         let space = Space::first(ShardId::CATALOG);
-        let keys: [(Bytes, &[u8]); 6] = [
+        let keys: [(Bytes, &[u8]); 8] = [
             (ids(space), b"\x0e\0"),
-            (definition(space, 258), b"\x0e\x01\0\0\x01\x02"),
-            (retired(space, 7), b"\x0e\x02\0\0\0\x07"),
+            (definition(space, 258, None), b"\x0e\x01\0\0\x01\x02"),
+            (retired(space, 7, None), b"\x0e\x02\0\0\0\x07"),
+            (definition(space, 7, Some(":.c:")), b"\x0e\x01\0\0\0\x07\0:.c:"),
+            (retired(space, 7, Some(":.c:")), b"\x0e\x02\0\0\0\x07\0:.c:"),
             (subject(space, "s"), b"\x0f\0s"),
             (version(space, "s", 3), b"\x0f\x01s\0\0\0\0\x03"),
             (converter(space, "s", "x", "y"), b"\x0f\x02s\0x\0y"),

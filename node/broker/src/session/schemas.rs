@@ -68,13 +68,32 @@ impl Session {
         call.finish(Box::pin(found).await)
     }
 
-    /// Returns a schema, and its versions in the subjects that the client may describe.
+    /// Returns a schema, and its versions in the subjects that the client may describe. An id
+    /// is one of the default context, or else of the only context that has had it.
     ///
     /// # Errors
     /// The schema does not exist, or the client may read no subject that has it.
     pub async fn get_schema(&self, key: SchemaKey) -> Result<SchemaInfo, Error> {
         let call = self.caller.start(Verb::GetSchema, "")?;
-        call.finish(Box::pin(self.readable_schema(key)).await)
+        call.finish(Box::pin(self.readable_schema(key, None)).await)
+    }
+
+    /// Like [`get_schema`](Self::get_schema), but `subject` selects the context of an id, as it
+    /// does in Confluent's registry. The empty name selects the default context.
+    ///
+    /// # Errors
+    /// As [`get_schema`](Self::get_schema).
+    pub async fn get_schema_for(&self, key: SchemaKey, subject: &str) -> Result<SchemaInfo, Error> {
+        let call = self.caller.start(Verb::GetSchema, "")?;
+        call.finish(Box::pin(self.readable_schema(key, Some(subject))).await)
+    }
+
+    /// Checks that a subject's name can select a context.
+    ///
+    /// # Errors
+    /// The cluster's feature level is too low, or is not known yet.
+    pub fn check_schema_contexts(&self) -> Result<(), Error> {
+        self.services.schemas.check_contexts()
     }
 
     /// Returns a Protobuf schema as a `FileDescriptorProto` in base64; `None` for other formats.
@@ -83,8 +102,8 @@ impl Session {
     /// As [`get_schema`](Self::get_schema).
     pub async fn serialized_schema(&self, key: SchemaKey) -> Result<Option<String>, Error> {
         let call = self.caller.start(Verb::GetSchema, "")?;
-        let result = match Box::pin(self.readable_schema(key)).await {
-            Ok(schema) => Box::pin(self.services.schemas.serialized(schema.id)).await,
+        let result = match Box::pin(self.readable_schema(key, None)).await {
+            Ok(schema) => Box::pin(self.services.schemas.serialized(schema.guid)).await,
             Err(error) => Err(error),
         };
         call.finish(result)
@@ -263,8 +282,13 @@ impl Session {
         })
     }
 
-    async fn readable_schema(&self, key: SchemaKey) -> Result<SchemaInfo, Error> {
-        let mut schema = self.services.schemas.get(key).await?;
+    async fn readable_schema(
+        &self,
+        key: SchemaKey,
+        subject: Option<&str>,
+    ) -> Result<SchemaInfo, Error> {
+        let readable = self.caller.visible(Right::Read, &[Kind::Subject]);
+        let mut schema = self.services.schemas.get(key, subject, &readable).await?;
         let may = |right: Right, version: &Version| {
             self.client().allowed(right, Kind::Subject, &version.subject)
         };

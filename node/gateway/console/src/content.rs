@@ -104,12 +104,14 @@ fn hex(bytes: &[u8]) -> String {
 /// Makes previews, and decodes the schemas that the user may read. Other schemas cause no denial.
 pub(crate) struct Decoder<'a> {
     session: &'a Session,
+    /// The topic, queue or event store of the values.
+    source: &'a str,
     reader: Option<ValueReader>,
 }
 
 impl<'a> Decoder<'a> {
-    pub(crate) fn new(session: &'a Session) -> Self {
-        Self { session, reader: None }
+    pub(crate) fn new(session: &'a Session, source: &'a str) -> Self {
+        Self { session, source, reader: None }
     }
 
     /// Returns the preview of a value, which may begin with the id of its schema.
@@ -170,7 +172,9 @@ impl<'a> Decoder<'a> {
                 .await
                 .map_err(|error| error.detail)?,
         };
-        self.reader.insert(reader).value(stored).map_err(|failure| failure.reason)
+        let reader = self.reader.insert(reader);
+        reader.set_source(self.source);
+        reader.value(stored).map_err(|failure| failure.reason)
     }
 }
 

@@ -100,6 +100,19 @@ impl Conversion {
         self
     }
 
+    /// Sets the topic, queue or event store that the call reads, if its responses do not name it.
+    pub(crate) fn set_source(&mut self, name: &str) {
+        if let Some(active) = &mut self.0 {
+            active.converter.set_source(name);
+        }
+    }
+
+    /// Like [`set_source`](Self::set_source), by value.
+    pub(crate) fn of(mut self, name: &str) -> Self {
+        self.set_source(name);
+        self
+    }
+
     /// Returns a future that resolves if the conversion fails. The source of the stream must then
     /// end with that error. Other sources see a failure as a client that has disconnected.
     pub(crate) fn failure(&mut self) -> impl Future<Output = Error> + Send + use<> {

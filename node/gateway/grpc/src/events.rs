@@ -48,7 +48,9 @@ async fn read(
     request: v1::ReadEventsRequest,
     call: Call,
 ) -> Result<v1::ReadEventsResponse, Error> {
-    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
+    let store = request.selection.as_ref().map_or("", |selection| selection.store.as_str());
+    let conversion =
+        service.conversion(request.conversion.as_ref(), &call.metadata).await?.of(store);
     let page = call.deadline.within("Read", service.handle_read_events(request)).await?;
     conversion.of_stream(page.stream.is_some()).truncated(page).await
 }

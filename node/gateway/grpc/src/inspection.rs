@@ -23,7 +23,8 @@ async fn scan_queue(
     request: v1::ScanQueueRequest,
     call: Call,
 ) -> Result<v1::ScanQueueResponse, Error> {
-    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
+    let conversion =
+        service.conversion(request.conversion.as_ref(), &call.metadata).await?.of(&request.queue);
     let scan = parse_scan(request)?;
     let ScanPage { messages, scanned, filter_errors, next } =
         call.deadline.within("ScanQueue", service.session.scan_queue(scan)).await?;

@@ -24,7 +24,8 @@ async fn get(
     request: v1::GetRecordsRequest,
     call: Call,
 ) -> Result<v1::GetRecordsResponse, Error> {
-    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
+    let conversion =
+        service.conversion(request.conversion.as_ref(), &call.metadata).await?.of(&request.topic);
     let found = call.deadline.within("Get", service.handle_get(request)).await?;
     conversion.truncated(found).await
 }
@@ -34,7 +35,8 @@ async fn list(
     mut request: v1::ListRecordsRequest,
     call: Call,
 ) -> Result<v1::ListRecordsResponse, Error> {
-    let mut conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
+    let mut conversion =
+        service.conversion(request.conversion.as_ref(), &call.metadata).await?.of(&request.topic);
     loop {
         let mut page =
             call.deadline.within("List", service.handle_list_records(request.clone())).await?;

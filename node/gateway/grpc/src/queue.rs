@@ -106,7 +106,8 @@ async fn receive(
     request: v1::ReceiveRequest,
     call: Call,
 ) -> Result<v1::ReceiveResponse, Error> {
-    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
+    let conversion =
+        service.conversion(request.conversion.as_ref(), &call.metadata).await?.of(&request.queue);
     service.receive_converted(request, String::new(), call.deadline, conversion).await
 }
 
@@ -117,7 +118,8 @@ async fn receive_attempt(
 ) -> Result<v1::ReceiveResponse, Error> {
     let v1::ReceiveAttemptRequest { receive, attempt_id } = request;
     let request = receive.unwrap_or_default();
-    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
+    let conversion =
+        service.conversion(request.conversion.as_ref(), &call.metadata).await?.of(&request.queue);
     service.receive_converted(request, attempt_id, call.deadline, conversion).await
 }
 
@@ -129,6 +131,7 @@ async fn streaming_receive(
     let conversion = service.conversion(None, &call.metadata).await?;
     let field = |first: &v1::StreamingReceiveRequest| first.conversion.clone();
     Ok(conversion.on_first_request(service, requests, field, |service, first, rest, conversion| {
+        conversion.set_source(first.as_ref().map_or("", |first| first.queue.as_str()));
         Ok(stream::serve(service, prepend(first, rest), conversion.failure()))
     }))
 }
@@ -176,7 +179,8 @@ async fn peek(
     request: v1::PeekRequest,
     call: Call,
 ) -> Result<v1::PeekResponse, Error> {
-    let conversion = service.conversion(request.conversion.as_ref(), &call.metadata).await?;
+    let conversion =
+        service.conversion(request.conversion.as_ref(), &call.metadata).await?.of(&request.queue);
     let peeked = service.peek_messages(request, call.deadline).await?;
     conversion.truncated(peeked).await
 }

@@ -3,7 +3,7 @@
 use kontiki_broker::Error;
 use kontiki_broker::schemas::{
     Compatibility, ConfigChange, Configs, Converter, Definition, Format, Mode, Reference,
-    Registration, SchemaKey, Selector, Subjects, Version, contract,
+    Registration, SchemaKey, Scope, Selector, Subjects, Version, contract,
 };
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::schemas_server::Schemas;
@@ -110,7 +110,8 @@ async fn list_subjects(
         0 => SUBJECTS_MAX,
         limit => limit,
     };
-    let query = Subjects { prefix, after, limit: limit + 1, with_deleted: deleted };
+    let query =
+        Subjects { prefix, after, limit: limit + 1, with_deleted: deleted, scope: Scope::Names };
     let mut response = v1::ListSubjectsResponse::default();
     response.subjects = service.session.list_subjects(query).await?;
     response.more = response.subjects.len() > limit;

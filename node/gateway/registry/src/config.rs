@@ -1,10 +1,12 @@
-//! `/config` and `/mode`: the settings of a subject, or of the registry if the subject is empty.
+//! `/config` and `/mode`: the settings of a subject, a context, or the registry.
 
+use kontiki_broker::Code;
 use kontiki_broker::schemas::contract::{self, GROUP_SETTING, OBJECT_SETTINGS};
 use kontiki_broker::schemas::{Compatibility, ConfigChange, Configs, Mode};
 use serde_json::{Map, Value, json};
 
 use crate::call::Call;
+use crate::context;
 use crate::error::{ApiError, Result};
 
 const SUPPORTED: &str = "compatibility, normalize, the string compatibilityGroup, and the objects \
@@ -16,7 +18,11 @@ pub(crate) async fn get(call: &Call, subject: &str) -> Result {
         if !call.query.flag("defaultToGlobal") {
             return Err(not_configured(40408, subject, "compatibility").into());
         }
-        configs = call.session.schema_config("").await?;
+        match call.session.schema_config(context::of(subject)).await {
+            // The subject's own result has the inherited level, without the context's contracts.
+            Err(error) if error.code == Code::NOT_PERMITTED => {}
+            inherited => configs = inherited?,
+        }
     }
     Ok(config_json(&configs))
 }

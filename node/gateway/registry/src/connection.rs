@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use kontiki_broker::memory::{Purpose, Share};
-use kontiki_broker::{Broker, Listener, Session};
+use kontiki_broker::{Broker, Code, Listener, Session};
 use kontiki_gateway::authorization::Authorization;
 use kontiki_gateway::http::{
     BodyError, BodyLimits, Handler, Incoming, Peer, ResponseFuture, evictable, read_body,
@@ -17,7 +17,7 @@ use crate::call::Call;
 use crate::error::{ApiError, Failure, Result};
 use crate::query::Query;
 use crate::resource::{self, Resource};
-use crate::{media, routes};
+use crate::{context, media, routes};
 
 /// Time limit for receiving the request headers, and separately the body. Also the timeout of idle
 /// connections.
@@ -61,12 +61,22 @@ impl Gateway {
         let (head, body) = request.into_parts();
         let session = self.authenticate(&head.headers, peer).await?;
         let (body, _share) = self.read(body).await?;
-        let segments = resource::segments(head.uri.path())?;
+        let mut segments = resource::segments(head.uri.path())?;
+        let context = context::resolve(&mut segments)?;
         let segments: Vec<&str> = segments.iter().map(|segment| &**segment).collect();
         let resource = Resource::parse(&segments)?;
         let query = Query::parse(head.uri.query().unwrap_or_default());
-        // This parameter selects the context of an id, which would name another schema here.
-        resource::subject(query.get("subject").unwrap_or_default())?;
+        let subject = query.get("subject").unwrap_or_default();
+        let names = [context.as_str(), resource.target().subject, subject];
+        // At an older feature level, the broker would take a context for a part of the name.
+        if names.iter().any(|name| !context::of(name).is_empty()) {
+            session.check_schema_contexts().map_err(|error| {
+                if error.code == Code::UNSUPPORTED {
+                    return ApiError::new(42208, error.detail);
+                }
+                ApiError::from(error)
+            })?;
+        }
         if !body.is_empty() && !media::is_readable(&head.headers) {
             return Err(ApiError::http(StatusCode::UNSUPPORTED_MEDIA_TYPE));
         }
@@ -75,6 +85,7 @@ impl Gateway {
         let accepts_unknown = head.headers.get(ACCEPTS_UNKNOWN);
         let call = Call {
             session,
+            context,
             query,
             body,
             accepts_unknown: accepts_unknown

@@ -8,8 +8,8 @@ use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use crate::call::Call;
+use crate::context;
 use crate::error::{ApiError, Result};
-use crate::resource;
 
 /// The values of `schemaType`.
 pub(crate) const TYPES: [(&str, Format); 3] =
@@ -64,7 +64,8 @@ pub(crate) fn read_optional(call: &Call, subject: &str) -> Result<Option<Registr
     let positive = |number: Option<i32>| number.filter(|it| *it > 0).map(i32::unsigned_abs);
     // An import inherits nothing, so its empty objects equal absent ones.
     let empty = if positive(request.id).is_some() { "" } else { contract::NONE };
-    let references = request.references.unwrap_or_default().into_iter().map(reference);
+    let references = request.references.unwrap_or_default().into_iter();
+    let references = references.map(|one| reference(one, context::of(subject)));
     let definition = Definition {
         format: schema_format(request.schema_type.as_deref().unwrap_or_default())?,
         text,
@@ -89,13 +90,14 @@ fn schema_format(name: &str) -> Result<Format, ApiError> {
     })
 }
 
-fn reference(request: ReferenceRequest) -> Result<Reference, ApiError> {
+/// Reads a reference of a schema in the context `parent`.
+fn reference(request: ReferenceRequest, parent: &str) -> Result<Reference, ApiError> {
     let version = match request.version {
         -1 => 0,
         number @ 1.. => number.unsigned_abs(),
         number => return Err(ApiError::invalid_version(number)),
     };
-    let subject = resource::subject(&request.subject)?.to_owned();
+    let subject = context::without_default(&context::qualify(parent, &request.subject)).to_owned();
     Ok(Reference { name: request.name, subject, version })
 }
 
@@ -116,12 +118,12 @@ fn compact(object: Option<Map<String, Value>>, empty: &str) -> String {
     object.to_string()
 }
 
-/// Returns the text of the schema `id` in the form that the parameter `format` asks for. A form
+/// Returns the text of a schema in the form that the parameter `format` asks for. A form
 /// that does not apply to the schema's type is ignored.
-pub(crate) async fn text(call: &Call, id: u32, definition: &Definition) -> Result {
+pub(crate) async fn text(call: &Call, guid: [u8; 16], definition: &Definition) -> Result {
     let serialized = match (call.query.get("format"), definition.format) {
         (Some("serialized"), Format::Protobuf) => {
-            call.session.serialized_schema(SchemaKey::Id(id)).await?
+            call.session.serialized_schema(SchemaKey::Guid(guid)).await?
         }
         (Some("resolved"), Format::Avro) if !definition.references.is_empty() => {
             let reason = "format=resolved is not supported: read the schema's references instead";
@@ -132,9 +134,9 @@ pub(crate) async fn text(call: &Call, id: u32, definition: &Definition) -> Resul
     Ok(serialized.unwrap_or_else(|| definition.text.clone()))
 }
 
-/// Returns the JSON object for a schema whose text is `text`. Members with default values are
-/// omitted.
-pub(crate) fn schema_json(definition: &Definition, text: String) -> Value {
+/// Returns the JSON object for a schema of `subject` whose text is `text`. Members with default
+/// values are omitted.
+pub(crate) fn schema_json(definition: &Definition, subject: &str, text: String) -> Value {
     let mut object = json!({});
     object["schema"] = text.into();
     let named = TYPES.into_iter().find(|(_, format)| *format == definition.format);
@@ -142,10 +144,14 @@ pub(crate) fn schema_json(definition: &Definition, text: String) -> Value {
         object["schemaType"] = name.into();
     }
     if !definition.references.is_empty() {
-        let references = definition.references.iter();
-        object["references"] = references
-            .map(|it| json!({ "name": it.name, "subject": it.subject, "version": it.version }))
-            .collect();
+        // Clients look for an unqualified subject in the context of the schema that names it.
+        let default = if context::of(subject).is_empty() { "" } else { context::DEFAULT };
+        let encode = |it: &Reference| {
+            let prefix = if context::of(&it.subject).is_empty() { default } else { "" };
+            let subject = format!("{prefix}{}", it.subject);
+            json!({ "name": it.name, "subject": subject, "version": it.version })
+        };
+        object["references"] = definition.references.iter().map(encode).collect();
     }
     for (name, stored) in [("metadata", &definition.metadata), ("ruleSet", &definition.rule_set)] {
         if let Ok(value) = serde_json::from_str::<Value>(stored) {
@@ -157,7 +163,7 @@ pub(crate) fn schema_json(definition: &Definition, text: String) -> Value {
 
 /// Returns the JSON object for a version, without `guid` and `ts`.
 pub(crate) fn short_version_json(version: &Version, text: String) -> Value {
-    let mut object = schema_json(&version.definition, text);
+    let mut object = schema_json(&version.definition, &version.subject, text);
     object["subject"] = version.subject.as_str().into();
     object["version"] = version.version.into();
     object["id"] = version.id.into();

@@ -1,13 +1,13 @@
 //! The REST API of Confluent's schema registry:
 //! <https://docs.confluent.io/platform/current/schema-registry/develop/api.html>.
 //!
-//! It has two extensions: a version's `label`, and `/subjects/{subject}/converters`. There is only
-//! the default context.
+//! It has two extensions: a version's `label`, and `/subjects/{subject}/converters`.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `connection`, `media` | HTTP handling and authentication; content types |
 //! | `resource`, `routes` | paths; the endpoint for each method and path |
+//! | `context` | contexts in paths and names |
 //! | `call`, `query`, `error` | request context, query parameters, Confluent's error codes |
 //! | `definition` | schemas and versions as JSON |
 //! | `schemas`, `subjects`, `config`, `converters` | the endpoints |
@@ -17,6 +17,7 @@
 mod call;
 mod config;
 mod connection;
+mod context;
 mod converters;
 mod definition;
 mod error;

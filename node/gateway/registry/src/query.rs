@@ -1,7 +1,6 @@
 //! Query parameters. As in Confluent's registry, unknown ones are ignored.
 
 use crate::error::ApiError;
-use crate::resource::DEFAULT_CONTEXT;
 
 /// The decoded parameters of a request, in order.
 pub(crate) struct Query(Vec<(String, String)>);
@@ -49,15 +48,6 @@ impl Query {
         } else {
             Deleted::Excluded
         }
-    }
-
-    /// Returns `subjectPrefix` without a leading context. `:*:` means all contexts.
-    pub(crate) fn subject_prefix(&self) -> &str {
-        let prefix = self.get("subjectPrefix").unwrap_or_default();
-        prefix
-            .strip_prefix(":*:")
-            .or_else(|| prefix.strip_prefix(DEFAULT_CONTEXT))
-            .unwrap_or(prefix)
     }
 
     /// Returns the requested page. A negative limit means none.

@@ -7,10 +7,8 @@ use kontiki_broker::schemas::{SchemaKey, Selector};
 use percent_encoding::percent_decode_str;
 use uuid::Uuid;
 
+use crate::context::without_default as subject;
 use crate::error::{ApiError, Target};
-
-/// The prefix of a subject that explicitly names the default context.
-pub(crate) const DEFAULT_CONTEXT: &str = ":.:";
 
 /// The object at a path. A `&str` is a subject.
 #[derive(Clone, Copy)]
@@ -33,7 +31,7 @@ pub(crate) enum Resource<'a> {
     VersionText(&'a str, Selector),
     ReferencedBy(&'a str, Selector),
     Compatibility(&'a str, Option<Selector>),
-    /// An empty subject means the registry, here and in `Mode`.
+    /// An empty subject means the registry, and a context alone that context, here and in `Mode`.
     Config(&'a str),
     Mode(&'a str),
 }
@@ -56,7 +54,6 @@ impl<'a> Resource<'a> {
             [] => Self::Root,
             ["v1", "metadata", "id"] => Self::ClusterId,
             ["contexts"] => Self::Contexts,
-            ["contexts", name, _, ..] if name != "." => return Err(other_context(name)),
             ["schemas"] => Self::Schemas,
             ["schemas", "types"] => Self::Types,
             ["schemas", "guids", text] => Self::Schema(guid(text)?),
@@ -65,27 +62,27 @@ impl<'a> Resource<'a> {
             ["schemas", "ids", text, "subjects"] => Self::SchemaSubjects(id(text)?),
             ["schemas", "ids", text, "versions"] => Self::SchemaVersions(id(text)?),
             ["subjects"] => Self::Subjects,
-            ["subjects", name] => Self::Subject(subject(name)?),
-            ["subjects", name, "metadata"] => Self::Metadata(subject(name)?),
-            ["subjects", name, "converters"] => Self::Converters(subject(name)?),
-            ["subjects", name, "versions"] => Self::Versions(subject(name)?),
-            ["subjects", name, "versions", text] => Self::Version(subject(name)?, version(text)?),
+            ["subjects", name] => Self::Subject(subject(name)),
+            ["subjects", name, "metadata"] => Self::Metadata(subject(name)),
+            ["subjects", name, "converters"] => Self::Converters(subject(name)),
+            ["subjects", name, "versions"] => Self::Versions(subject(name)),
+            ["subjects", name, "versions", text] => Self::Version(subject(name), version(text)?),
             ["subjects", name, "versions", text, "schema"] => {
-                Self::VersionText(subject(name)?, version(text)?)
+                Self::VersionText(subject(name), version(text)?)
             }
             ["subjects", name, "versions", text, "referencedby"] => {
-                Self::ReferencedBy(subject(name)?, version(text)?)
+                Self::ReferencedBy(subject(name), version(text)?)
             }
             ["compatibility", "subjects", name, "versions"] => {
-                Self::Compatibility(subject(name)?, None)
+                Self::Compatibility(subject(name), None)
             }
             ["compatibility", "subjects", name, "versions", text] => {
-                Self::Compatibility(subject(name)?, Some(version(text)?))
+                Self::Compatibility(subject(name), Some(version(text)?))
             }
             ["config"] => Self::Config(""),
-            ["config", name] => Self::Config(subject(name)?),
+            ["config", name] => Self::Config(subject(name)),
             ["mode"] => Self::Mode(""),
-            ["mode", name] => Self::Mode(subject(name)?),
+            ["mode", name] => Self::Mode(subject(name)),
             _ => return Err(not_found()),
         })
     }
@@ -120,24 +117,6 @@ impl<'a> Resource<'a> {
             Self::Compatibility(subject, version) => Target { subject, version, id: None },
         }
     }
-}
-
-/// Returns a subject's name without the default context. Any other context is refused, because its
-/// ids would be mixed with the registry's, and its settings would not apply to its subjects.
-pub(crate) fn subject(name: &str) -> Result<&str, ApiError> {
-    match name.strip_prefix(DEFAULT_CONTEXT) {
-        Some(name) => Ok(name),
-        None if name.starts_with(":.") => Err(other_context(name)),
-        None => Ok(name),
-    }
-}
-
-fn other_context(name: &str) -> ApiError {
-    let message = format!(
-        "{name:?} names a context, but only the default context is supported, because a cluster \
-         has one set of schema ids: use a separate cluster for each context, and omit the context"
-    );
-    ApiError::new(42208, message)
 }
 
 fn version(text: &str) -> Result<Selector, ApiError> {

@@ -11,7 +11,7 @@ use crate::call::Call;
 use crate::definition::TYPES;
 use crate::error::{ApiError, Result};
 use crate::resource::Resource;
-use crate::{config, converters, schemas, subjects};
+use crate::{config, context, converters, schemas, subjects};
 
 /// Starts a request. The future resolves to the body of the response.
 pub(crate) fn route<'a>(
@@ -23,7 +23,7 @@ pub(crate) fn route<'a>(
     match (method, resource) {
         ("GET" | "POST", Resource::Root) => ready(Ok("{}".to_owned())).boxed(),
         ("GET", Resource::ClusterId) => ready(cluster_id(call)).boxed(),
-        ("GET", Resource::Contexts) => ready(contexts(call)).boxed(),
+        ("GET", Resource::Contexts) => context::list(call).boxed(),
         ("GET", Resource::Types) => {
             let names = TYPES.map(|(name, _)| name);
             ready(Ok(json!(names).to_string())).boxed()
@@ -55,11 +55,6 @@ pub(crate) fn route<'a>(
         ("DELETE", Resource::Converters(name)) => converters::delete(call, name).boxed(),
         _ => ready(Err(ApiError::http(StatusCode::METHOD_NOT_ALLOWED).into())).boxed(),
     }
-}
-
-fn contexts(call: &Call) -> Result {
-    let names = call.query.page()?.select(["."]);
-    Ok(json!(names).to_string())
 }
 
 /// Reports the cluster's id in the form that Kafka clients see.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kontiki_broker::memory::Purpose;
-use kontiki_broker::schemas::{SchemaKey, Subjects, Version};
+use kontiki_broker::schemas::{SchemaInfo, SchemaKey, Subjects, Version};
 use serde_json::json;
 
 use crate::call::Call;
@@ -19,10 +19,9 @@ const OVERHEAD_BYTES: usize = 128;
 pub(crate) async fn list(call: &Call) -> Result {
     let page = call.query.page()?;
     let subjects = Subjects {
-        prefix: call.query.subject_prefix().to_owned(),
-        after: String::new(),
         limit: page.end(),
         with_deleted: call.query.flag("deleted"),
+        ..call.selected_subjects("")
     };
     let versions = call.session.list_schemas(subjects, call.query.flag("latestOnly")).await?;
     let versions = page.select(versions);
@@ -43,7 +42,7 @@ pub(crate) async fn list(call: &Call) -> Result {
         if index > 0 {
             list.push(',');
         }
-        let text = definition::text(call, version.id, &version.definition).await?;
+        let text = definition::text(call, version.guid, &version.definition).await?;
         list.push_str(&version_json(version, text).to_string());
     }
     list.push(']');
@@ -58,17 +57,26 @@ fn listed_bytes(version: &Version) -> usize {
     texts.into_iter().map(String::len).chain(references).sum::<usize>() + OVERHEAD_BYTES
 }
 
+/// Returns a schema. The path or the parameter `subject` selects the context of an id.
+async fn find(call: &Call, key: SchemaKey) -> Result<SchemaInfo> {
+    let subject = call.qualified(call.query.get("subject").unwrap_or_default());
+    Ok(call.session.get_schema_for(key, &subject).await?)
+}
+
 pub(crate) async fn get(call: &Call, key: SchemaKey) -> Result {
-    let schema = call.session.get_schema(key).await?;
-    let text = definition::text(call, schema.id, &schema.definition).await?;
-    let mut object = schema_json(&schema.definition, text);
+    let schema = find(call, key).await?;
+    let text = definition::text(call, schema.guid, &schema.definition).await?;
+    // The client resolves references in the context of its URL, or else in that of the schema.
+    let holder = schema.versions.first().map_or("", |version| version.subject.as_str());
+    let subject = if call.context.is_empty() { holder } else { call.context.as_str() };
+    let mut object = schema_json(&schema.definition, subject, text);
     object["guid"] = guid_json(schema.guid);
     Ok(object.to_string())
 }
 
 pub(crate) async fn text(call: &Call, key: SchemaKey) -> Result {
-    let schema = call.session.get_schema(key).await?;
-    definition::text(call, schema.id, &schema.definition).await
+    let schema = find(call, key).await?;
+    definition::text(call, schema.guid, &schema.definition).await
 }
 
 pub(crate) async fn subjects(call: &Call, key: SchemaKey) -> Result {
@@ -88,8 +96,7 @@ pub(crate) async fn versions(call: &Call, key: SchemaKey) -> Result {
 
 /// Returns the versions that have a schema, without soft-deleted ones unless they are requested.
 async fn uses(call: &Call, key: SchemaKey) -> Result<Vec<Version>> {
-    let (mut versions, deleted) =
-        (call.session.get_schema(key).await?.versions, call.query.deleted());
+    let (mut versions, deleted) = (find(call, key).await?.versions, call.query.deleted());
     versions.retain(|version| deleted.selects(version.is_deleted));
     Ok(versions)
 }

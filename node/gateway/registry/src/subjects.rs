@@ -1,10 +1,11 @@
 //! `/subjects` and `/compatibility`: registering, finding, checking and deleting versions.
 
-use kontiki_broker::Code;
 use kontiki_broker::schemas::{Definition, Registration, Selector, Subjects, Version};
+use kontiki_broker::{Code, Error, Kind};
 use serde_json::{Value, json};
 
 use crate::call::Call;
+use crate::context::{self, WILDCARD};
 use crate::definition::{self, guid_json, schema_json, short_version_json, version_json};
 use crate::error::{ApiError, Result};
 use crate::query::Deleted;
@@ -27,8 +28,7 @@ pub(crate) async fn list(call: &Call) -> Result {
 
 /// Returns the first `limit` subjects with the requested prefix, sorted.
 async fn names(call: &Call, limit: usize, with_deleted: bool) -> Result<Vec<String>> {
-    let prefix = call.query.subject_prefix().to_owned();
-    let subjects = Subjects { prefix, after: String::new(), limit, with_deleted };
+    let subjects = Subjects { limit, with_deleted, ..call.selected_subjects(WILDCARD) };
     Ok(call.session.list_subjects(subjects).await?)
 }
 
@@ -36,7 +36,7 @@ pub(crate) async fn register(call: &Call, subject: &str) -> Result {
     let registration = definition::read(call, subject)?;
     let sent = registration.definition.clone();
     let version = call.session.register_schema(registration).await?;
-    let mut object = inherited_json(sent, &version.definition);
+    let mut object = inherited_json(sent, &version.definition, subject);
     object["id"] = version.id.into();
     if call.accepts_unknown {
         object["version"] = version.version.into();
@@ -47,19 +47,19 @@ pub(crate) async fn register(call: &Call, subject: &str) -> Result {
 
 /// Returns a registered schema if it has metadata or rules that the request lacked, so that the
 /// serializer applies them. Clients cache it, so it keeps the form that they sent.
-fn inherited_json(sent: Definition, stored: &Definition) -> Value {
+fn inherited_json(sent: Definition, stored: &Definition, subject: &str) -> Value {
     let is_known = |sent: &str, stored: &str| stored.is_empty() || stored == sent;
     if is_known(&sent.metadata, &stored.metadata) && is_known(&sent.rule_set, &stored.rule_set) {
         return json!({});
     }
     let mut shown = stored.clone();
     if sent.text.is_empty() {
-        return schema_json(stored, shown.text);
+        return schema_json(stored, subject, shown.text);
     }
     if sent.references.is_empty() {
         shown.references.clear();
     }
-    schema_json(&shown, sent.text)
+    schema_json(&shown, subject, sent.text)
 }
 
 pub(crate) async fn lookup(call: &Call, subject: &str) -> Result {
@@ -71,8 +71,18 @@ pub(crate) async fn lookup(call: &Call, subject: &str) -> Result {
         return Err(ApiError::schema_not_found().into());
     };
     let Registration { definition: schema, normalize, .. } = request;
-    let version = call.session.lookup_schema(subject, schema, normalize, with_deleted).await?;
-    let text = definition::text(call, version.id, &version.definition).await?;
+    let mut found = call.session.lookup_schema(subject, schema, normalize, with_deleted).await;
+    for other in alternatives(call, subject, found.as_ref().err()).await? {
+        // The references are relative to each context.
+        let schema = definition::read(call, &other)?.definition;
+        let result = call.session.lookup_schema(&other, schema, normalize, with_deleted).await;
+        if is_conclusive(&result) {
+            found = result;
+            break;
+        }
+    }
+    let version = found?;
+    let text = definition::text(call, version.guid, &version.definition).await?;
     let encode = if call.accepts_unknown { version_json } else { short_version_json };
     Ok(encode(&version, text).to_string())
 }
@@ -119,9 +129,32 @@ pub(crate) async fn text(call: &Call, subject: &str, selector: Selector) -> Resu
 /// Returns a version, and its schema's text in the requested form.
 async fn find(call: &Call, subject: &str, selector: Selector) -> Result<(Version, String)> {
     let with_deleted = call.query.flag("deleted");
-    let version = call.session.get_schema_version(subject, selector, with_deleted).await?;
-    let text = definition::text(call, version.id, &version.definition).await?;
+    let mut found = call.session.get_schema_version(subject, selector, with_deleted).await;
+    for other in alternatives(call, subject, found.as_ref().err()).await? {
+        let result = call.session.get_schema_version(&other, selector, with_deleted).await;
+        if is_conclusive(&result) {
+            found = result;
+            break;
+        }
+    }
+    let version = found?;
+    let text = definition::text(call, version.guid, &version.definition).await?;
     Ok((version, text))
+}
+
+/// Returns the subjects in other contexts to try after a request has ended with `error`. A schema
+/// is also invalid if the default context lacks one of its references.
+async fn alternatives(call: &Call, subject: &str, error: Option<&Error>) -> Result<Vec<String>> {
+    if error.is_some_and(|it| it.kind == Kind::NotFound || it.code == Code::INVALID_SCHEMA) {
+        return context::alternatives(call, subject).await;
+    }
+    Ok(Vec::new())
+}
+
+/// Whether the result for another context replaces the first one. A temporary failure does, because
+/// the version may exist.
+fn is_conclusive(result: &Result<Version, Error>) -> bool {
+    result.as_ref().err().is_none_or(Error::is_retryable)
 }
 
 /// Returns the latest version whose metadata has each `key` with the corresponding `value`.

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use kontiki_formats::convert::Patch;
 use kontiki_shards::{Code, Error};
 use kontiki_state::catalog::schemas::{
-    self as stored, Change, Config, Configs, Converter, Registry, Selector, check_converter,
-    check_subject,
+    self as stored, Change, Configs, Converter, Registry, Selector, check_converter, check_subject,
 };
 
 use crate::compile::invalid;
@@ -38,7 +37,7 @@ impl Schemas {
         }
     }
 
-    /// Changes the settings of a subject, or for the empty name those of the registry.
+    /// Changes the settings of a subject or context, or for the empty name those of the registry.
     ///
     /// # Errors
     /// The name is invalid, the mode forbids the change, or the catalog is unavailable.
@@ -52,14 +51,13 @@ impl Schemas {
         }
         let mut proposal = Proposal::begin(&self.node, subject).await?;
         loop {
-            let [old, global] = self.registry(|it| [subject, ""].map(|name| it.configs(name)));
+            let (old, inherited) = self.registry(|it| (it.configs(subject), it.inherited(subject)));
             let config = change.applied_to(&old.own);
             self.node.check_level(|level| config.check(level))?;
             let last_id = change.last_id.filter(|id| *id > old.last_id);
             let change = Change::Configure { config: config.clone(), force: change.force, last_id };
             if config == old.own && last_id.is_none() || proposal.attempt(change).await?.is_some() {
                 proposal.finish().await;
-                let inherited = if subject.is_empty() { Config::default() } else { global.own };
                 return Ok(Configs::new(config, &inherited, last_id.unwrap_or(old.last_id)));
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kontiki_formats::{Incompatibility, Schema};
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::catalog::schemas::{Compatibility, Registry, Selector};
+use kontiki_state::catalog::schemas::{Compatibility, Guid, Registry, Selector, Version};
 
 use crate::Schemas;
 use crate::compile::invalid;
@@ -16,8 +16,8 @@ const SHOWN_MAX: usize = 10;
 pub(crate) struct Comparison {
     subject: String,
     level: Compatibility,
-    /// The number and schema id of each, newest first.
-    versions: Vec<(u32, u32)>,
+    /// The number and the schema of each, newest first.
+    versions: Vec<(u32, Guid)>,
 }
 
 impl Comparison {
@@ -30,9 +30,10 @@ impl Comparison {
         other_groups: &BTreeSet<u32>,
     ) -> Result<Self, Error> {
         let level = registry.configs(subject).compatibility;
+        let entry = |one: &Version| Some((one.number, registry.schema_of(one)?.guid));
         if let Some(selector) = against {
             let version = registry.select(subject, selector, false)?;
-            let versions = vec![(version.number, version.id)];
+            let versions = entry(version).into_iter().collect();
             return Ok(Self { subject: subject.to_owned(), level, versions });
         }
         let count = match level {
@@ -44,7 +45,7 @@ impl Comparison {
         };
         let live = registry.subject(subject).into_iter().flat_map(|one| one.versions(false));
         let live = live.filter(|one| !other_groups.contains(&one.number));
-        let versions = live.rev().take(count).map(|one| (one.number, one.id)).collect();
+        let versions = live.rev().take(count).filter_map(entry).collect();
         Ok(Self { subject: subject.to_owned(), level, versions })
     }
 
@@ -59,8 +60,8 @@ impl Comparison {
             Compatibility::Forward | Compatibility::ForwardTransitive => (false, true),
             Compatibility::Full | Compatibility::FullTransitive => (true, true),
         };
-        for (index, (number, id)) in self.versions.iter().enumerate() {
-            let old = match schemas.compiled(*id) {
+        for (index, (number, guid)) in self.versions.iter().enumerate() {
+            let old = match schemas.compiled(*guid) {
                 // The version was just deleted permanently.
                 Err(error) if error.code == Code::SCHEMA_NOT_FOUND => continue,
                 old => old?,

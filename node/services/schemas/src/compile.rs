@@ -69,20 +69,19 @@ impl Schemas {
 
     /// Returns the parsed form of a schema in this node's copy of the catalog. Do not call it while
     /// reading the catalog.
-    pub(crate) fn compiled(&self, id: u32) -> Result<Arc<Schema>, Error> {
-        let missing = || unknown_schema(SchemaKey::Id(id));
-        let guid = self.registry(|registry| registry.schema(id).map(|schema| schema.guid));
-        if let Some(cached) = self.compiled.get(&guid.ok_or_else(missing)?) {
+    pub(crate) fn compiled(&self, guid: Guid) -> Result<Arc<Schema>, Error> {
+        if let Some(cached) = self.compiled.get(&guid) {
             return Ok(cached);
         }
+        let missing = || unknown_schema(SchemaKey::Guid(guid));
         let (row, dependencies) = self.registry(|registry| {
-            let row = Arc::clone(registry.schema(id).ok_or_else(missing)?);
+            let row = Arc::clone(registry.schemas_with(guid).next().ok_or_else(missing)?);
             dependencies(registry, &row.definition.references).map(|all| (Arc::clone(&row), all))
         })?;
         let stored::Definition { format, text, .. } = &row.definition;
         let build = || match parse(format_of(*format), text, &dependencies) {
             Ok(schema) => Ok(with_size(schema)),
-            Err(error) => Err(error.about(format_args!("registered schema {id}"))),
+            Err(error) => Err(error.about(format_args!("registered schema {}", row.id))),
         };
         kontiki_storage::blocking::run(|| self.compiled.load(row.guid, |_| true, build))
     }
@@ -164,7 +163,7 @@ fn resolve(registry: &Registry, reference: &mut Reference) -> Result<Guid, Error
     let found =
         found.map_err(|error| invalid(format!("the schema has a bad reference: {error}")))?;
     reference.version = found.number;
-    let schema = registry.schema(found.id);
+    let schema = registry.schema_of(found);
     schema.map(|schema| schema.guid).ok_or_else(|| unknown_schema(SchemaKey::Id(found.id)))
 }
 
@@ -189,7 +188,7 @@ fn visit<'a>(
         if names.len() > DEPENDENCIES_MAX {
             return Err(too_many_references());
         }
-        let schema = registry.version(subject, *version).and_then(|one| registry.schema(one.id));
+        let schema = registry.version(subject, *version).and_then(|one| registry.schema_of(one));
         let schema = schema.ok_or_else(|| {
             Error::internal(format!("the referenced version {version} of {subject:?} is missing"))
         })?;

@@ -65,9 +65,9 @@ pub(crate) fn altered(config: &Config, changes: &Object) -> Option<String> {
 pub(crate) struct Policy(Object);
 
 impl Policy {
-    /// Returns the settings of a subject and of the registry, to be parsed without the lock.
+    /// Returns the settings of a subject and those that it inherits, to be parsed without the lock.
     pub(crate) fn read(registry: &Registry, subject: &str) -> [Config; 2] {
-        [subject, ""].map(|name| registry.configs(name).own)
+        [registry.configs(subject).own, registry.inherited(subject)]
     }
 
     /// As in Confluent's registry, a subject with any setting of its own inherits only the group.

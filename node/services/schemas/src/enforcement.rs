@@ -23,7 +23,7 @@ impl Schemas {
         let check = move |schemas: &Self| -> Result<(), Error> {
             let Some(view) = schemas.subject_view(&subject) else { return Ok(()) };
             for version in view.versions.iter().filter(|it| !it.is_deleted) {
-                let schema = match schemas.compiled(version.id) {
+                let schema = match schemas.compiled(version.guid) {
                     // The version was just deleted permanently.
                     Err(error) if error.code == Code::SCHEMA_NOT_FOUND => continue,
                     schema => schema?,

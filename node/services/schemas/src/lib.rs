@@ -4,7 +4,7 @@
 //! checks it against its own copy of the catalog, and proposes it on the condition that the subject
 //! is unchanged.
 //!
-//! * `request`: requests and results; `read`: lookups and lists
+//! * `request`: requests and results; `read`: lookups and lists; `context`: ids in contexts
 //! * `register`: registers, checks and finds schemas; `compatibility`: compares them
 //! * `matching`: finds the version that has a schema; [`contract`]: metadata and rule sets
 //! * `change`: deletions, settings and converters; `proposal`: conditional proposals
@@ -18,6 +18,7 @@ mod cache;
 mod change;
 mod compatibility;
 mod compile;
+mod context;
 pub mod contract;
 mod enforcement;
 mod identity;
@@ -37,13 +38,13 @@ pub use kontiki_formats::{self as formats, Format};
 use kontiki_shards::Node;
 use kontiki_state::catalog::schemas::Guid;
 pub use kontiki_state::catalog::schemas::{
-    Compatibility, Config, Configs, Converter, Mode, Reference, Selector,
+    Compatibility, Config, Configs, Converter, Mode, Reference, Selector, context_prefix,
 };
 use tokio::sync::Semaphore;
 
 use self::cache::Cache;
 pub use self::request::{
-    ConfigChange, Definition, Registration, SchemaInfo, SchemaKey, SubjectSummary, Subjects,
+    ConfigChange, Definition, Registration, SchemaInfo, SchemaKey, Scope, SubjectSummary, Subjects,
     Version,
 };
 pub(crate) use self::view::SubjectView;

@@ -88,7 +88,7 @@ impl<'a> Search<'a> {
         }
         have.text == want.text
             || self.normalize
-                && (self.schemas.compiled(schema.id))
+                && (self.schemas.compiled(schema.guid))
                     .is_ok_and(|it| it.normalized() == self.wanted.schema.normalized())
     }
 }

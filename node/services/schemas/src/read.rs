@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::schemas::{
-    self as stored, Configs, Converter, Registry, Selector, check_subject,
+    self as stored, Configs, Converter, Guid, Registry, Selector, check_subject,
 };
 
 use crate::compile::unknown_schema;
+use crate::context::locate;
 use crate::request::format_of;
 use crate::{Definition, SchemaInfo, SchemaKey, Schemas, SubjectSummary, Subjects, Version};
 
@@ -16,19 +17,25 @@ use crate::{Definition, SchemaInfo, SchemaKey, Schemas, SubjectSummary, Subjects
 pub(crate) type Rows = Vec<(stored::Version, Arc<stored::Schema>)>;
 
 impl Schemas {
-    /// Returns a schema and all versions that have it.
+    /// Returns a schema and all versions that have it. `subject` selects the context of an id. If
+    /// it has no context itself, only `readable` subjects of that name can select another one.
     ///
     /// # Errors
     /// The schema does not exist, or the catalog is unavailable.
-    pub async fn get(&self, key: SchemaKey) -> Result<SchemaInfo, Error> {
+    pub async fn get(
+        &self,
+        key: SchemaKey,
+        subject: Option<&str>,
+        readable: &NameFilter,
+    ) -> Result<SchemaInfo, Error> {
         let deadline = self.node.default_deadline();
         self.node.ensure_current_catalog(deadline).await?;
-        if let Some(found) = self.find(key) {
+        if let Some(found) = self.find(key, subject, readable) {
             return Ok(found);
         }
         // Another node may have shown the id before its registration was acknowledged.
         Box::pin(self.node.catalog_barrier(deadline)).await?;
-        self.find(key).ok_or_else(|| unknown_schema(key))
+        self.find(key, subject, readable).ok_or_else(|| unknown_schema(key))
     }
 
     /// Returns a Protobuf schema as a `FileDescriptorProto` in base64; `None` for other formats,
@@ -36,8 +43,8 @@ impl Schemas {
     ///
     /// # Errors
     /// This node's copy of the catalog lacks the schema, or the node is overloaded.
-    pub async fn serialized(self: &Arc<Self>, id: u32) -> Result<Option<String>, Error> {
-        let serialize = move |schemas: &Self| schemas.compiled(id).map(|it| it.serialized());
+    pub async fn serialized(self: &Arc<Self>, guid: Guid) -> Result<Option<String>, Error> {
+        let serialize = move |schemas: &Self| schemas.compiled(guid).map(|it| it.serialized());
         self.on_worker(self.node.default_deadline(), serialize).await
     }
 
@@ -69,7 +76,8 @@ impl Schemas {
         Ok(self.versions_of(rows))
     }
 
-    /// Returns the ids of the live schemas that refer to a version, which may be soft-deleted.
+    /// Returns the ids of the live schemas that refer to a version, which may be soft-deleted. It
+    /// omits those of other contexts, whose ids would be taken for ids of this one.
     ///
     /// # Errors
     /// The subject or version does not exist, or the catalog is unavailable.
@@ -79,7 +87,11 @@ impl Schemas {
         selector: Selector,
     ) -> Result<Vec<u32>, Error> {
         self.catch_up().await?;
-        self.registry(|it| Ok(it.referrers(it.select(subject, selector, true)?, false)))
+        self.registry(|registry| {
+            let version = registry.select(subject, selector, true)?;
+            let all = registry.referrers(version, false).into_iter();
+            Ok(all.filter(|it| it.context == version.context).map(|it| it.id).collect())
+        })
     }
 
     /// Returns the names of the visible subjects, sorted.
@@ -93,7 +105,7 @@ impl Schemas {
     ) -> Result<Vec<String>, Error> {
         self.catch_up().await?;
         Ok(self.registry(|registry| {
-            let all = registry.subjects(&page.prefix, &page.after, page.with_deleted);
+            let all = page.select(registry);
             let names = all.map(|(name, _)| name).filter(|name| visible.allows(name));
             names.take(page.limit).cloned().collect()
         }))
@@ -113,7 +125,7 @@ impl Schemas {
                     subject: name.clone(),
                     versions: subject.versions(false).count(),
                     latest: latest.number,
-                    format: format_of(registry.schema(latest.id)?.definition.format),
+                    format: format_of(registry.schema_of(latest)?.definition.format),
                     created_ms: latest.created_ms,
                     compatibility: registry.configs(name).compatibility,
                 })
@@ -134,7 +146,7 @@ impl Schemas {
     ) -> Result<Vec<Version>, Error> {
         self.catch_up().await?;
         let rows: Rows = self.registry(|registry| {
-            let all = registry.subjects(&page.prefix, &page.after, page.with_deleted);
+            let all = page.select(registry);
             let versions = all.filter(|(name, _)| visible.allows(name)).flat_map(|(_, subject)| {
                 let latest = subject.latest(page.with_deleted).map(|latest| latest.number);
                 let versions = subject.versions(page.with_deleted);
@@ -167,15 +179,20 @@ impl Schemas {
         self.registry(|registry| Ok(registry.require_subject(subject, true)?.converters()))
     }
 
-    /// Returns a schema in this node's copy of the catalog. If imports gave a GUID several ids, it
+    /// Returns a schema in this node's copy of the catalog. If a GUID has several ids, it
     /// returns the lowest, with the versions of all.
-    pub(crate) fn find(&self, key: SchemaKey) -> Option<SchemaInfo> {
+    pub(crate) fn find(
+        &self,
+        key: SchemaKey,
+        subject: Option<&str>,
+        readable: &NameFilter,
+    ) -> Option<SchemaInfo> {
         let (schema, mut rows) = self.registry(|registry| {
             let schemas: Vec<&Arc<stored::Schema>> = match key {
-                SchemaKey::Id(id) => registry.schema(id).into_iter().collect(),
+                SchemaKey::Id(id) => locate(registry, id, subject, readable).into_iter().collect(),
                 SchemaKey::Guid(guid) => registry.schemas_with(guid).collect(),
             };
-            let holders = schemas.iter().flat_map(|schema| registry.holders(schema.id));
+            let holders = schemas.iter().flat_map(|schema| registry.holders(schema.schema_id()));
             let rows: Vec<stored::Version> = holders.cloned().collect();
             schemas.first().copied().map(|first| (Arc::clone(first), rows))
         })?;
@@ -202,10 +219,11 @@ impl Schemas {
 
     /// Copies each definition at most once, even if the cache cannot hold them all.
     pub(crate) fn versions_of(&self, rows: Rows) -> Vec<Version> {
-        let mut copied: BTreeMap<u32, Arc<Definition>> = BTreeMap::new();
+        let mut copied: BTreeMap<Guid, Arc<Definition>> = BTreeMap::new();
         let mut versions = Vec::with_capacity(rows.len());
         for (row, schema) in rows {
-            let definition = copied.entry(schema.id).or_insert_with(|| self.definition_of(&schema));
+            let definition =
+                copied.entry(schema.guid).or_insert_with(|| self.definition_of(&schema));
             versions.push(Version::new(row, schema.guid, Arc::clone(definition)));
         }
         versions
@@ -223,5 +241,5 @@ fn with_schema(
     registry: &Registry,
     row: &stored::Version,
 ) -> Option<(stored::Version, Arc<stored::Schema>)> {
-    Some((row.clone(), Arc::clone(registry.schema(row.id)?)))
+    Some((row.clone(), Arc::clone(registry.schema_of(row)?)))
 }

@@ -7,10 +7,11 @@ use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId};
 use kontiki_formats::{BatchBudget, Format, JsonValue, Schema};
 use kontiki_shards::{Error, NameFilter};
+use kontiki_state::catalog::Topic;
 use serde_json::Value;
 
 use crate::identity::{declared_label, identify};
-use crate::{SchemaKey, Schemas, SubjectView, Version};
+use crate::{SchemaInfo, SchemaKey, Schemas, SubjectView, Version};
 
 /// Maximum number of versions that a value without any version is checked against.
 const CANDIDATES_MAX: usize = 8;
@@ -58,6 +59,8 @@ pub struct ValueReader {
     readable: NameFilter,
     bytes_max: usize,
     shows_decimals: bool,
+    /// The topic, queue or event store whose values are read. It selects the context of their ids.
+    source: String,
     view: Option<Arc<SubjectView>>,
     /// The last schema that was used. Consecutive values usually have the same one.
     last: Option<WriterSchema>,
@@ -66,6 +69,8 @@ pub struct ValueReader {
 /// The schema with which a value was written.
 struct WriterSchema {
     key: SchemaKey,
+    /// The key by which the target's subject knows the schema.
+    key_in_target: SchemaKey,
     schema: Arc<Schema>,
 }
 
@@ -91,6 +96,7 @@ impl ValueReader {
             readable,
             bytes_max,
             shows_decimals: false,
+            source: String::new(),
             view: None,
             last: None,
         };
@@ -116,6 +122,14 @@ impl ValueReader {
     /// Returns Avro decimals as strings of digits from now on, instead of base64.
     pub fn show_decimals(&mut self) {
         self.shows_decimals = true;
+    }
+
+    /// Sets the topic, queue or event store from which the next values come.
+    pub fn set_source(&mut self, name: &str) {
+        if self.source != name {
+            name.clone_into(&mut self.source);
+            self.last = None;
+        }
     }
 
     /// Replaces the subjects whose schemas the client may read.
@@ -145,7 +159,7 @@ impl ValueReader {
     /// # Errors
     /// The reason why the value cannot be decoded or converted.
     pub fn value(&mut self, stored: StoredValue<'_>) -> Result<Option<Vec<u8>>, ReadFailure> {
-        let decoded = self.decode(stored)?;
+        let decoded = self.decode(stored, "value")?;
         let Some(target) = &self.target else {
             return Ok(decoded.map(|decoded| decoded.json.into_owned()));
         };
@@ -249,7 +263,7 @@ impl ValueReader {
     }
 
     fn refuses(&self, version: &Version, value: &JsonValue) -> bool {
-        let schema = self.schemas.compiled(version.id);
+        let schema = self.schemas.compiled(version.guid);
         schema.is_ok_and(|it| it.validate_json(value, &mut BatchBudget::default()).is_err())
     }
 
@@ -258,13 +272,18 @@ impl ValueReader {
     pub fn key(&mut self, stored: StoredValue<'_>) -> Option<Vec<u8>> {
         // Keys have their own schema, which would evict that of the values.
         let values = self.last.take();
-        let decoded = self.decode(stored).ok().flatten();
+        let decoded = self.decode(stored, "key").ok().flatten();
         self.last = values;
         decoded.map(|decoded| decoded.json.into_owned())
     }
 
-    /// Decodes a value that names its schema. Returns `None` for any other value.
-    fn decode<'a>(&mut self, stored: StoredValue<'a>) -> Result<Option<Decoded<'a>>, ReadFailure> {
+    /// Decodes a value that names its schema. Returns `None` for any other value. `part` is the
+    /// end of the subject that serializers use for it.
+    fn decode<'a>(
+        &mut self,
+        stored: StoredValue<'a>,
+        part: &str,
+    ) -> Result<Option<Decoded<'a>>, ReadFailure> {
         let (key, indexes, payload) = match stored.schema_id.and_then(frame::header_id) {
             Some(HeaderId::Id(id, indexes)) => (SchemaKey::Id(id), Some(indexes), stored.bytes),
             Some(HeaderId::Guid(guid, indexes)) => {
@@ -276,7 +295,8 @@ impl ValueReader {
             },
         };
         let (bytes_max, shows_decimals) = (self.bytes_max, self.shows_decimals);
-        let WriterSchema { schema, .. } = self.writer_schema(key)?;
+        let writer = self.writer_schema(key, part)?;
+        let (schema, key) = (&writer.schema, writer.key_in_target);
         if schema.format() == Format::Json {
             return Ok(Some(Decoded { json: Cow::Borrowed(payload), key }));
         }
@@ -297,16 +317,32 @@ impl ValueReader {
         Ok(Some(Decoded { json: Cow::Owned(json.into_bytes()), key }))
     }
 
-    fn writer_schema(&mut self, key: SchemaKey) -> Result<&WriterSchema, ReadFailure> {
+    fn writer_schema(&mut self, key: SchemaKey, part: &str) -> Result<&WriterSchema, ReadFailure> {
         let schema = match self.last.take().filter(|last| last.key == key) {
             Some(last) => last,
-            None => self.load(key)?,
+            None => self.load(key, part)?,
         };
         Ok(self.last.insert(schema))
     }
 
-    fn load(&mut self, key: SchemaKey) -> Result<WriterSchema, ReadFailure> {
-        let found = self.schemas.find(key).filter(|found| {
+    /// Finds a schema in the context of the subject that the source requires, or else of the
+    /// target. Without either, it searches like a deserializer.
+    fn find(&self, key: SchemaKey, part: &str) -> Option<SchemaInfo> {
+        let context = self.schemas.node.catalog.read(|catalog| {
+            let required = catalog.topic_named(&self.source).and_then(Topic::schema_subject);
+            let subject = required.or(self.subject())?;
+            Some(catalog.schemas().context_of(subject).unwrap_or_default().to_owned())
+        });
+        let find = |subject: Option<&str>| self.schemas.find(key, subject, &self.readable);
+        if context.is_some() {
+            return find(context.as_deref());
+        }
+        let usual = format!("{}-{part}", self.source);
+        find(Some(usual.as_str())).or_else(|| find(None))
+    }
+
+    fn load(&mut self, key: SchemaKey, part: &str) -> Result<WriterSchema, ReadFailure> {
+        let found = self.find(key, part).filter(|found| {
             found.versions.iter().any(|version| self.readable.allows(&version.subject))
         });
         let found = found.ok_or_else(|| {
@@ -315,8 +351,15 @@ impl ValueReader {
         })?;
         // The schema and its label may be newer than the view.
         self.reload();
-        let schema = self.schemas.compiled(found.id).map_err(|error| error.detail)?;
-        Ok(WriterSchema { key, schema })
+        let schema = self.schemas.compiled(found.guid).map_err(|error| error.detail)?;
+        // The target can be in another context, where the id may name another schema.
+        let is_same = |it: &Version| (it.id, it.guid) == (found.id, found.guid);
+        let keeps_key = self.view.as_ref().is_none_or(|view| {
+            view.versions.iter().any(is_same)
+                || view.versions.iter().all(|it| it.id != found.id && it.guid != found.guid)
+        });
+        let key_in_target = if keeps_key { key } else { SchemaKey::Guid(found.guid) };
+        Ok(WriterSchema { key, key_in_target, schema })
     }
 }
 

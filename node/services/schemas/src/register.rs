@@ -69,8 +69,7 @@ impl Schemas {
                 schema.check_new().map_err(|error| invalid(error.0))?;
                 comparison?.require(self, subject, &schema)?;
             }
-            Admission::New { .. } => check_context(subject)?,
-            Admission::Unlabelled(_) => {}
+            Admission::New { .. } | Admission::Unlabelled(_) => {}
         }
         self.check_portable(&schema)?;
         self.cache_compiled(guid, schema);
@@ -181,16 +180,6 @@ impl Schemas {
         };
         self.on_worker(deadline, find).await
     }
-}
-
-/// Refuses the import of a subject in one of Confluent's contexts, each of which has its own ids.
-fn check_context(subject: &str) -> Result<(), Error> {
-    if !subject.starts_with(":.") {
-        return Ok(());
-    }
-    let expected = "a name without a context, because a cluster has only one set of schema ids: \
-                    import each context into its own cluster, without the prefix";
-    Err(Error::invalid("subject", format!("{subject:?}"), expected))
 }
 
 /// The state of a subject on which the metadata and rules of a request depend.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kontiki_formats::Format;
 use kontiki_state::catalog::schemas::{
-    self as stored, Compatibility, Config, Mode, Reference, SchemaFormat,
+    self as stored, Compatibility, Config, Mode, Reference, Registry, SchemaFormat,
 };
 use serde_json::{Map, Value};
 
@@ -107,7 +107,7 @@ pub struct Version {
 
 impl Version {
     pub(crate) fn new(row: stored::Version, guid: [u8; 16], definition: Arc<Definition>) -> Self {
-        let stored::Version { subject, number, id, label, is_deleted, created_ms } = row;
+        let stored::Version { subject, number, id, label, is_deleted, created_ms, .. } = row;
         Self { subject, version: number, id, guid, label, is_deleted, created_ms, definition }
     }
 }
@@ -199,11 +199,42 @@ pub struct Subjects {
     pub limit: usize,
     /// Whether soft-deleted versions count.
     pub with_deleted: bool,
+    /// The contexts to search.
+    pub scope: Scope,
+}
+
+/// The meaning of [`Subjects::prefix`] for subjects in contexts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// It applies to the whole name, including the context.
+    Names,
+    /// Only the default context is searched.
+    DefaultContext,
+    /// It applies to the name within each context.
+    EachContext,
+}
+
+impl Subjects {
+    /// Returns the selected subjects in name order, without applying the limit.
+    pub(crate) fn select<'a>(
+        &'a self,
+        registry: &'a Registry,
+    ) -> impl Iterator<Item = (&'a String, &'a stored::Subject)> {
+        let start = if self.scope == Scope::EachContext { "" } else { self.prefix.as_str() };
+        registry.subjects(start, &self.after, self.with_deleted).filter(move |(name, _)| {
+            let context = registry.context_of(name).unwrap_or_default();
+            match self.scope {
+                Scope::Names => true,
+                Scope::DefaultContext => context.is_empty(),
+                Scope::EachContext => name[context.len()..].starts_with(&self.prefix),
+            }
+        })
+    }
 }
 
 impl Default for Subjects {
     fn default() -> Self {
         let (prefix, after) = (String::new(), String::new());
-        Self { prefix, after, limit: usize::MAX, with_deleted: false }
+        Self { prefix, after, limit: usize::MAX, with_deleted: false, scope: Scope::Names }
     }
 }

@@ -20,6 +20,7 @@ use kontiki_formats::frame::{self, HeaderId, VALUE_HEADER, VERSION_HEADER};
 use kontiki_formats::{BatchBudget, Format, JsonValue, Schema, Violation};
 use kontiki_shards::validator::{BatchValidator, EXEMPT_HEADER, HeaderRef, Mismatch, Validator};
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::schemas::Guid;
 
 use crate::identity::{declared_label, identify};
 use crate::{SchemaKey, Schemas, SubjectView, Version};
@@ -31,7 +32,7 @@ const UNDECLARED_HINT: &str = "; the message declares no version: set \"version\
 impl Validator for Schemas {
     fn batch(self: Arc<Self>) -> Box<dyn BatchValidator> {
         let compiled =
-            Compiled { schemas: self, by_id: BTreeMap::new(), budget: BatchBudget::default() };
+            Compiled { schemas: self, by_guid: BTreeMap::new(), budget: BatchBudget::default() };
         Box::new(Batch { compiled, subjects: BTreeMap::new(), values: 0 })
     }
 }
@@ -46,7 +47,7 @@ struct Batch {
 /// The schemas that a batch has used, so that it takes the lock of the node's cache once for each.
 struct Compiled {
     schemas: Arc<Schemas>,
-    by_id: BTreeMap<u32, Arc<Schema>>,
+    by_guid: BTreeMap<Guid, Arc<Schema>>,
     budget: BatchBudget,
 }
 
@@ -237,9 +238,9 @@ impl Value<'_> {
 
 impl Compiled {
     fn of(&mut self, version: &Version) -> Result<&Arc<Schema>, Failure> {
-        match self.by_id.entry(version.id) {
+        match self.by_guid.entry(version.guid) {
             Entry::Occupied(known) => Ok(known.into_mut()),
-            Entry::Vacant(new) => match self.schemas.compiled(version.id) {
+            Entry::Vacant(new) => match self.schemas.compiled(version.guid) {
                 Ok(schema) => Ok(new.insert(schema)),
                 // Callers would take "not found" for a missing destination.
                 Err(error) if error.kind == Kind::NotFound => {

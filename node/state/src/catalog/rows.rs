@@ -37,7 +37,9 @@ impl Catalog {
             catalog.counters = decode(space, "counters", &row)?;
         }
         if let Some(row) = get_row(key::cluster(space))? {
-            catalog.cluster = Some(Box::new(decode(space, "cluster", &row)?));
+            let cluster: Cluster = decode(space, "cluster", &row)?;
+            catalog.schemas.set_level(cluster.feature_level);
+            catalog.cluster = Some(Box::new(cluster));
         }
         for_each_row(view, key::nodes(space), |row| {
             let node: Node = decode(space, "node", row)?;
@@ -187,6 +189,7 @@ impl Catalog {
     pub(super) fn put_cluster(&mut self, cluster: Cluster, batch: &mut WriteBatch) {
         let row = codec::encode(VERSION, &cluster);
         batch.put(Family::State, key::cluster(self.space), row);
+        self.schemas.set_level(cluster.feature_level);
         self.cluster = Some(Box::new(cluster));
         self.changed = true;
     }

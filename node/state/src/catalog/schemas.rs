@@ -6,11 +6,13 @@
 //!
 //! * `rows`, `config`, `command`: the stored types; `registry`: the rows in memory, and lookups
 //! * `admission`, `deletion`: the rules for adding and deleting versions
-//! * `ids`: assigns ids, so that none ever names two schemas
+//! * `ids`: assigns ids, so that none ever names two schemas in one context
+//! * `context`: the context of a subject, and the settings that it inherits
 
 mod admission;
 mod command;
 mod config;
+mod context;
 mod deletion;
 mod ids;
 mod limits;
@@ -20,6 +22,7 @@ mod rows;
 pub use self::admission::Admission;
 pub use self::command::{Change, NewVersion, SchemaCommand, Selector};
 pub use self::config::{Compatibility, Config, Configs, Mode};
+pub use self::context::{SchemaId, context_prefix};
 pub use self::limits::{
     BYTES_MAX, CONVERTERS_MAX, ID_MAX, LABEL_BYTES_MAX, METADATA_BYTES_MAX, PATCH_BYTES_MAX,
     REFERENCES_MAX, RETIRED_MAX, SUBJECT_BYTES_MAX, SUBJECTS_MAX, TEXT_BYTES_MAX, VERSIONS_MAX,

@@ -1,5 +1,6 @@
 //! Tests of the schema registry in the catalog.
 
+mod contexts;
 mod frozen;
 mod ids;
 mod rules;

@@ -132,6 +132,12 @@ async fn a_failed_import_can_be_repeated_and_loses_nothing() {
     run(&source, "schema register gone - --format avro", r#""bytes""#);
     run(&source, "schema delete gone", "");
     run(&source, "schema delete gone --permanent", "");
+    let in_context = concat!(
+        r#"{"kind":"version","subject":":.x:s","version":1,"id":1,"#,
+        r#""schema":{"format":"avro","text":"\"double\""}}"#
+    );
+    run(&source, "schema import - --force", in_context);
+    run(&source, "schema config :.x: --compatibility full", "");
     let export = run(&source, "schema export", "");
     assert_eq!(export.matches(r#""label":"2.0""#).count(), 3, "{export}");
 
@@ -152,6 +158,9 @@ async fn a_failed_import_can_be_repeated_and_loses_nothing() {
     assert_eq!([&tagged["metadata"], &tagged["rule_set"]], [r#"{"a":1}"#, r#"{"b":2}"#]);
     assert_eq!(run(&target, "schema config", ""), "NONE normalize=true\n");
     assert_eq!(run(&target, "schema config s", ""), "NONE\n");
+    assert_eq!(run(&target, "schema get :.x:s", ""), "\"double\"\n");
+    assert_eq!(run(&target, "schema config :.x:s", ""), "FULL\n");
+    assert_eq!(run(&target, "schema mode :.x:s", ""), "READWRITE\n");
     let new: Value = serde_json::from_str(&run(&target, register, r#""string""#)).unwrap();
     assert_eq!(new["id"], 6, "5 was the id of a permanently deleted schema");
 

@@ -1,7 +1,7 @@
 //! Permissions and audit entries.
 
-use super::{code, converter, level, order, record, register, using};
-use crate::schemas::{Compatibility, Registration, SchemaKey, Selector, Subjects};
+use super::{code, converter, level, mode, order, record, register, using};
+use crate::schemas::{Compatibility, Mode, Registration, SchemaKey, Selector, Subjects};
 use crate::testing::{self, AuditFile, Disk, TestNode};
 use crate::tests::node::node;
 use crate::tests::routes::ann;
@@ -63,6 +63,23 @@ async fn other_subjects_stay_hidden() {
     assert!(!is_permitted(register(&ann, "mine", referring()).await));
     assert!(!is_permitted(ann.check_schema("mine", referring(), None, false).await));
     assert!(!is_permitted(ann.lookup_schema("mine", referring(), false, true).await));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_right_on_a_subject_does_not_reach_another_context() {
+    let node = node().await;
+    for (subject, field) in [("mine", "a:int"), (":.x:mine", "b:int"), (":.x:other", "b:int")] {
+        node.session.alter_schema_config(subject, mode(Mode::Import)).await.unwrap();
+        let new = Registration { id: Some(7), ..Registration::new(subject, order(&[field])) };
+        node.session.register_schema(new).await.unwrap();
+    }
+    let (ann, key) = (ann(&node, &["allow all subject mine"]).await, SchemaKey::Id(7));
+
+    let own = ann.get_schema_for(key, "mine").await.unwrap();
+    assert_eq!(own.versions.len(), 1);
+    assert_eq!(ann.get_schema_for(key, "other").await.unwrap(), own);
+    assert!(!is_permitted(ann.get_schema_for(key, ":.x:mine").await));
+    assert!(!is_permitted(ann.alter_schema_config(":.x:", mode(Mode::ReadOnly)).await));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,8 +1,11 @@
 //! `kontiki schema config` and `kontiki schema mode`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use kontiki_client::{Admin, v1};
+use kontiki_state::catalog::schemas::context_prefix;
 use serde_json::json;
 
 use super::entry::Settings;
@@ -11,6 +14,11 @@ use crate::commands::topic::print_result;
 
 /// The subject that stands for the registry.
 pub(super) const REGISTRY: &str = "";
+
+/// Returns the contexts of subjects, each as the name that stands for it in settings and modes.
+pub(super) fn contexts<'a>(subjects: impl Iterator<Item = &'a String>) -> BTreeSet<&'a str> {
+    subjects.filter_map(|subject| context_prefix(subject)).collect()
+}
 
 /// Arguments of `schema config`.
 #[derive(Debug, Args)]

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kontiki_client::{Admin, v1};
+use kontiki_state::catalog::schemas::context_prefix;
 use serde_json::json;
 
 use super::config::{self, REGISTRY};
@@ -37,11 +38,18 @@ pub(super) async fn run(admin: &Admin, args: ImportArgs, json: bool) -> Result<(
     let lines = parse(&read_text(&args.file, EXPORT_BYTES_MAX)?);
     let lines = lines.map_err(|error| error.context(display(&args.file)))?;
     let versions = versions_of(&lines).count();
+    // A context does not inherit the registry's mode.
+    let contexts = config::contexts(versions_of(&lines).map(|version| &version.subject));
+    for context in std::iter::once(REGISTRY).chain(contexts.iter().copied()) {
+        require_writable(&config::get(admin, context).await?, context)?;
+    }
     let defaults = Box::pin(begin(admin, &lines, args.force)).await?;
     let steps = async {
+        Box::pin(set_modes(admin, &contexts, "IMPORT")).await?;
         Box::pin(import_versions(admin, &lines)).await?;
         // Settings come last, because deleting a subject's last live version resets them.
         Box::pin(import_settings(admin, &lines, &defaults)).await?;
+        Box::pin(set_modes(admin, &contexts, "")).await?;
         Box::pin(config::set_mode(admin, REGISTRY, String::new(), false)).await
     };
     let imported = tokio::select! {
@@ -50,10 +58,11 @@ pub(super) async fn run(admin: &Admin, args: ImportArgs, json: bool) -> Result<(
         imported = steps => imported,
     };
     imported.map_err(|error| {
-        error.with_note(
+        let also = if contexts.is_empty() { "" } else { ", and the same for each :.CONTEXT:" };
+        error.with_note(format!(
             "the registry stays in the mode IMPORT and refuses new schemas: repeat the import to \
-             continue, or abandon it with `kontiki schema mode --reset`",
-        )
+             continue, or abandon it with `kontiki schema mode --reset`{also}"
+        ))
     })?;
     let text = format!("Imported {}", counted(versions as u64, "version"));
     print_result(json, &text, || json!({ "versions": versions }))
@@ -80,12 +89,6 @@ fn parse(text: &str) -> Result<Vec<Line>, CommandError> {
 /// Returns the defaults that the registry lacks, which the imported subjects need instead.
 async fn begin(admin: &Admin, lines: &[Line], force: bool) -> Result<Settings, CommandError> {
     let current = config::get(admin, REGISTRY).await?;
-    if !matches!(current.mode.as_str(), "READWRITE" | "IMPORT") {
-        return Err(CommandError::conflict(format!(
-            "the schema registry is in the mode {}: run `kontiki schema mode --reset` first",
-            current.mode
-        )));
-    }
     let (mut defaults, mut last_id) = (Settings::default(), None);
     for (_, entry) in lines {
         match entry {
@@ -112,6 +115,35 @@ async fn begin(admin: &Admin, lines: &[Line], force: bool) -> Result<Settings, C
     (request.mode, request.force, request.last_id) = (Some("IMPORT".to_owned()), force, last_id);
     admin.alter_schema_config(request).await?;
     Ok(defaults)
+}
+
+/// Checks the mode of the registry or of a context.
+fn require_writable(config: &v1::SchemaConfig, name: &str) -> Result<(), CommandError> {
+    let mode = config.mode.as_str();
+    if matches!(mode, "READWRITE" | "IMPORT") {
+        return Ok(());
+    }
+    Err(CommandError::conflict(if name == REGISTRY {
+        format!(
+            "the schema registry is in the mode {mode}: run `kontiki schema mode --reset` first"
+        )
+    } else {
+        format!(
+            "context {name} is in the mode {mode}: run `kontiki schema mode {name} --reset` first"
+        )
+    }))
+}
+
+/// Sets the mode of contexts. It is forced, because `begin` has checked the whole registry.
+async fn set_modes(
+    admin: &Admin,
+    contexts: &BTreeSet<&str>,
+    mode: &str,
+) -> Result<(), CommandError> {
+    for context in contexts {
+        config::set_mode(admin, context, mode.to_owned(), true).await?;
+    }
+    Ok(())
 }
 
 /// Imports the versions and converters.
@@ -160,7 +192,8 @@ async fn import_versions(admin: &Admin, lines: &[Line]) -> Result<(), CommandErr
     Ok(())
 }
 
-/// Imports the settings of subjects, and applies `defaults` to those without their own.
+/// Imports the settings of subjects, and applies `defaults` to those of the default context
+/// without their own.
 async fn import_settings(
     admin: &Admin,
     lines: &[Line],
@@ -178,7 +211,7 @@ async fn import_settings(
         return Ok(());
     }
     let subjects: BTreeSet<&String> = versions_of(lines).map(|version| &version.subject).collect();
-    for subject in subjects {
+    for subject in subjects.into_iter().filter(|subject| context_prefix(subject).is_none()) {
         let current = config::get(admin, subject).await?;
         let compatibility = current.own_compatibility.or_else(|| defaults.compatibility.clone());
         let normalize = current.own_normalize.or(defaults.normalize);

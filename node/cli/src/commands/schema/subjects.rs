@@ -155,7 +155,7 @@ pub(super) async fn describe(
     Ok(admin.describe_subject(request).await?)
 }
 
-pub(super) async fn by_id(admin: &Admin, id: u32) -> Result<v1::GetSchemaResponse, CommandError> {
+async fn by_id(admin: &Admin, id: u32) -> Result<v1::GetSchemaResponse, CommandError> {
     let mut request = v1::GetSchemaRequest::default();
     request.id = id;
     Ok(admin.get_schema(request).await?)

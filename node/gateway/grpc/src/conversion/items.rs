@@ -64,6 +64,10 @@ impl ItemConverter {
         }
     }
 
+    pub(super) fn set_source(&mut self, name: &str) {
+        self.reader.set_source(name);
+    }
+
     pub(super) fn start_response(&mut self) {
         (self.used, self.is_refreshed) = (0, false);
         self.barriers.start_response();

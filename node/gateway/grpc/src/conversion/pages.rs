@@ -26,6 +26,7 @@ async fn convert_partition(
         let expected = "RECORD_FORMAT_RECORDS, because the call converts or decodes values";
         return Err(Error::invalid("format", "RECORD_FORMAT_BATCHES", expected));
     }
+    converter.set_source(&partition.topic);
     let records = converter.fit(&mut partition.records, lists).await?;
     let Some(first) = records.first() else { return Ok(None) };
     let next_offset = std::mem::replace(&mut partition.next_offset, first.offset);
@@ -62,6 +63,7 @@ impl Page for v1::FetchStreamResponse {
 
 impl Page for v1::SubscribeResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
+        converter.set_source(&self.topic);
         let records = converter.fit(&mut self.records, 1).await?;
         let Some(first) = records.first() else { return Ok(None) };
         let positions = self.positions.clone();

@@ -8,7 +8,7 @@ use kontiki_broker::access::{self, Credentials, ResourceNames, Rights, Rule, Rul
 use kontiki_broker::schemas::formats::frame::VALUE_HEADER;
 use kontiki_broker::schemas::reading::StoredValue;
 use kontiki_broker::schemas::{
-    Compatibility, ConfigChange, Definition, Format, Registration, SchemaKey,
+    Compatibility, ConfigChange, Definition, Format, Mode, Registration, SchemaKey,
 };
 use kontiki_broker::testing::{self, Disk, TestNode};
 use kontiki_broker::{BrokerConfig, Listener, Protocol};
@@ -125,6 +125,30 @@ async fn registered_formats_are_decoded_and_other_values_are_not_touched() {
     let decoded = peeked(&service, with(peek(0), &[(DECODE_KEY, DECODE_JSON)])).await;
     assert_eq!(decoded[..2], [r#"{"n":7}"#, "text"]);
     assert!(decoded[2].ends_with("no schema that you may read has the id 99"), "{decoded:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_is_validated_and_decoded_in_the_context_of_the_queue() {
+    let service = start().await;
+    let session = &service.session;
+    for (subject, text) in
+        [("a", r#""int""#), (":.x:q-value", r#""string""#), (":.y:a", r#""long""#)]
+    {
+        let change = ConfigChange { mode: Some(Some(Mode::Import)), ..ConfigChange::default() };
+        session.alter_schema_config(subject, change).await.unwrap();
+        let new = Registration::new(subject, Definition::new(Format::Avro, text));
+        session.register_schema(Registration { id: Some(7), ..new }).await.unwrap();
+    }
+    let framed = |payload: &[u8]| message([&[0, 0, 0, 0, 7][..], payload].concat());
+    let decoding = |from: u64| with(peek(from), &[(DECODE_KEY, DECODE_JSON)]);
+    send(&service, vec![framed(&[2, b'x'])]).await;
+    assert_eq!(peeked(&service, decoding(0)).await, [r#""x""#]);
+
+    let settings = [("schema_subject".to_owned(), ":.y:a".to_owned())].into();
+    Box::pin(session.alter_queue("q", settings, Vec::new(), false)).await.unwrap();
+    // 2^35, which only a long can be.
+    send(&service, vec![framed(&[0x80, 0x80, 0x80, 0x80, 0x80, 2])]).await;
+    assert_eq!(peeked(&service, decoding(1)).await, ["34359738368"]);
 }
 
 #[tokio::test(start_paused = true)]

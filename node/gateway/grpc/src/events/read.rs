@@ -38,7 +38,7 @@ pub(super) async fn subscribe(
     let is_complete = request.selection.as_ref().is_some_and(|selection| selection.complete);
     let (store, source, filter) = selection_from_wire(request.selection);
     service.session.open_event_subscription(&store)?;
-    let conversion = conversion.of_stream(stream_of(&source).is_some());
+    let conversion = conversion.of(&store).of_stream(stream_of(&source).is_some());
     let complete_from = if is_complete { Some(0) } else { request.live_from };
     let poll = Poll { source, filter, start: request.start, complete_from, ..Poll::default() };
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);

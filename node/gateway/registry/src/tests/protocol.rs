@@ -39,10 +39,11 @@ async fn invalid_paths_and_parameters_have_confluents_codes() {
         ("GET /subjects/a/versions/0", 42202, "The specified version '0' is not a valid"),
         ("GET /subjects/a/versions/2147483648", 42202, "'2147483648'"),
         ("GET /subjects/%FF/versions", 400, "UTF-8"),
-        ("GET /config/:.staging:", 42208, "only the default context"),
-        ("GET /schemas/ids/7?subject=:.staging:a", 42208, "one set of schema ids"),
+        ("GET /config/:.staging:", 40408, "does not have subject-level compatibility"),
+        ("GET /config/:.__GLOBAL:", 42205, "configure each context"),
+        ("GET /schemas/ids/7?subject=:.staging:a", 40403, "Schema 7 not found"),
         ("GET /schemas/ids/7?subject=:.:a", 40403, "Schema 7 not found"),
-        ("GET /contexts/.staging/schemas/ids/7", 42208, "one set of schema ids"),
+        ("GET /contexts/.a:b/schemas/ids/7", 400, "colon"),
         ("GET /subjects?limit=all", 400, "limit is \"all\""),
     ] {
         node.refuses(request, &Value::Null, code, words).await;

@@ -4,8 +4,8 @@ use kontiki_storage::batch::WriteBatch;
 
 use crate::catalog::schemas::{
     Admission, CONVERTERS_MAX, Change, Config, Configs, Converter, ConverterRow, Ids, Mode,
-    NewVersion, RETIRED_MAX, Retired, Row, Schema, SchemaCommand, Selector, SubjectRow, Version,
-    check_converter, check_subject,
+    NewVersion, RETIRED_MAX, Retired, Row, Schema, SchemaCommand, SchemaId, Selector, SubjectRow,
+    Version, check_converter, check_subject,
 };
 use crate::catalog::{Catalog, CatalogVersion, FeatureLevel, Reply};
 use crate::era::Era;
@@ -50,6 +50,7 @@ fn check(catalog: &Catalog, command: &SchemaCommand) -> Result<(), Rejection> {
         config.check(level)?;
     }
     let mut basis = vec![name, ""];
+    basis.extend(catalog.schemas.context_of(name));
     if let Change::Register(new) = &command.change {
         if mutant::is(Mutant::SchemasRegistrationUnconditional) {
             return Ok(());
@@ -114,8 +115,9 @@ impl Edit<'_> {
             Admission::Existing(version) => return Ok(version),
             Admission::Unlabelled(version) => Version { label, ..version },
             Admission::New { number, id } => {
-                let (subject, id) = (self.name.to_owned(), self.store_schema(id, new)?);
-                Version { subject, number, id, label, is_deleted: false, created_ms }
+                let SchemaId { id, context } = self.store_schema(id, new)?;
+                let subject = self.name.to_owned();
+                Version { subject, number, id, label, is_deleted: false, created_ms, context }
             }
         };
         // As in Confluent's registry, the new version replaces soft-deleted ones with its schema.
@@ -137,21 +139,25 @@ impl Edit<'_> {
     }
 
     /// Stores a schema unless it exists, and returns its id.
-    fn store_schema(&mut self, id: Option<u32>, new: &NewVersion) -> Result<u32, Rejection> {
+    fn store_schema(&mut self, id: Option<u32>, new: &NewVersion) -> Result<SchemaId, Rejection> {
         let registry = &self.catalog.schemas;
         let lineage = self.catalog.cluster().and_then(|cluster| cluster.lineage.as_ref());
         let id = match id {
-            Some(id) if registry.schema(id).is_some() => return Ok(id),
             Some(id) => id,
             None => registry.next_id(lineage.map_or(Era::FIRST, |lineage| lineage.era))?,
         };
+        let key = registry.id_for(self.name, id);
+        if registry.schema(&key).is_some() {
+            return Ok(key);
+        }
         let ids = registry.ids.after(id, new.id.is_some());
-        if registry.retired.contains_key(&id) {
-            self.remove(&Row::Retired(Retired { id, guid: new.guid }));
+        if registry.retired.contains_key(&key) {
+            self.remove(&Row::Retired(Retired::new(key.clone(), new.guid)));
         }
         self.put(Row::Ids(ids));
-        self.put(Row::Schema(Schema { id, guid: new.guid, definition: new.definition.clone() }));
-        Ok(id)
+        let (definition, context) = (new.definition.clone(), key.context.clone());
+        self.put(Row::Schema(Schema { id, guid: new.guid, definition, context }));
+        Ok(key)
     }
 
     fn delete(
@@ -167,7 +173,7 @@ impl Edit<'_> {
         }
         for version in selected {
             if is_permanent {
-                let id = version.id;
+                let id = version.schema_id();
                 self.remove(&Row::Version(version));
                 self.retire_if_unused(id);
             } else {
@@ -177,19 +183,20 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
-    fn retire_if_unused(&mut self, id: u32) {
+    fn retire_if_unused(&mut self, id: SchemaId) {
         let registry = &self.catalog.schemas;
-        let is_unused = registry.holders(id).next().is_none();
-        let unused = registry.schema(id).filter(|_| is_unused);
+        let is_unused = registry.holders(id.clone()).next().is_none();
+        let unused = registry.schema(&id).filter(|_| is_unused);
         let Some(schema) = unused.map(|schema| Schema::clone(schema)) else { return };
-        self.put(Row::Retired(Retired { id, guid: schema.guid }));
+        self.put(Row::Retired(Retired::new(id, schema.guid)));
         self.remove(&Row::Schema(schema));
         let registry = &self.catalog.schemas;
         if registry.retired.len() > RETIRED_MAX
-            && let Some((&id, &guid)) = registry.retired.first_key_value()
+            && let Some((id, &guid)) = registry.retired.first_key_value()
         {
-            let ids = Ids { forgotten: registry.ids.forgotten.max(id), ..registry.ids };
-            self.remove(&Row::Retired(Retired { id, guid }));
+            let oldest = Retired::new(id.clone(), guid);
+            let ids = Ids { forgotten: registry.ids.forgotten.max(oldest.id), ..registry.ids };
+            self.remove(&Row::Retired(oldest));
             self.put(Row::Ids(ids));
         }
     }
@@ -202,7 +209,7 @@ impl Edit<'_> {
     ) -> Result<Reply, Rejection> {
         let (registry, name) = (&self.catalog.schemas, self.name);
         let current = registry.configs(name);
-        let inherited = if name.is_empty() { Config::default() } else { registry.configs("").own };
+        let inherited = registry.inherited(name);
         let mode = Configs::new(config.clone(), &inherited, current.last_id).mode;
         let stays_read_only = matches!(mode, Mode::ReadOnly | Mode::ReadOnlyOverride);
         let changes_only_mode = config == Config { mode: config.mode, ..current.own.clone() };
@@ -211,9 +218,10 @@ impl Edit<'_> {
         }
         let sets_import = config.mode == Some(Mode::Import) && config.mode != current.own.mode;
         if sets_import && current.mode != Mode::Import && !force {
-            let has_versions = match name {
-                "" => registry.subjects("", "", false).next().is_some(),
-                name => self.catalog.has_live_subject(name),
+            let has_versions = if name.is_empty() || registry.is_context(name) {
+                registry.subjects(name, "", false).next().is_some()
+            } else {
+                self.catalog.has_live_subject(name)
             };
             if has_versions {
                 let text = "the mode IMPORT is for an empty subject or registry, but schemas \

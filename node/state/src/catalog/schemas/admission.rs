@@ -57,13 +57,21 @@ impl Registry {
         if let Some(same) = same {
             return Ok(Admission::Unlabelled(same.clone()));
         }
+        if self.is_context(name) {
+            let expected = "a name after the context";
+            return Err(Rejection::invalid("subject", format!("{name:?}"), expected));
+        }
         self.check_mode(name, new)?;
         self.check_references(new)?;
         let number = self.number_for(name, new, all().next_back())?;
         let in_subject = || all().rfind(|one| self.has_schema(one, new.guid)).map(|one| one.id);
-        let elsewhere = || self.schemas_with(new.guid).next().map(|schema| schema.id);
+        let context = self.context_of(name);
+        let elsewhere = || {
+            let mut all = self.schemas_with(new.guid);
+            all.find(|schema| schema.context.as_deref() == context).map(|schema| schema.id)
+        };
         let id = new.id.or_else(in_subject).or_else(elsewhere);
-        let is_stored = id.is_some_and(|id| self.schema(id).is_some());
+        let is_stored = id.is_some_and(|id| self.schema(&self.id_for(name, id)).is_some());
         let schema_bytes = if is_stored { 0 } else { new.definition.bytes() };
         self.require_space(name, name_bytes(name) + schema_bytes)?;
         Ok(Admission::New { number, id })
@@ -71,7 +79,7 @@ impl Registry {
 
     fn check_mode(&self, name: &str, new: &NewVersion) -> Result<(), Rejection> {
         match (self.configs(name).mode == Mode::Import, new.id) {
-            (true, Some(id)) => self.check_imported_id(id, new.guid),
+            (true, Some(id)) => self.check_imported_id(&self.id_for(name, id), new.guid),
             (false, None) => Ok(()),
             (true, None) => Err(not_permitted(format!(
                 "subject {name:?} is in the mode IMPORT: give the schema's id, or set the mode \

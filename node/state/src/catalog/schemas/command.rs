@@ -6,9 +6,9 @@ use super::config::Config;
 use super::rows::{Converter, Definition};
 use crate::catalog::cluster::CatalogVersion;
 
-/// A change of one subject. It is rejected if the subject, the registry's settings, or a subject
-/// that a new schema refers to has changed after `seen`. A duplicate of an applied command is
-/// therefore rejected too.
+/// A change of one subject. It is rejected if the subject, the settings of its context or of the
+/// registry, or a subject that a new schema refers to has changed after `seen`. A duplicate of an
+/// applied command is therefore rejected too.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SchemaCommand {
     /// The subject's name. For [`Change::Configure`], the empty name stands for the registry.

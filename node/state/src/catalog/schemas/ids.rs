@@ -1,10 +1,12 @@
-//! Assigns schema ids, so that no id ever names two schemas. Stored records carry these ids.
+//! Assigns schema ids, so that no id ever names two schemas in one context. Stored records carry
+//! these ids. All contexts share one counter, so only an import gives an id to several contexts.
 //!
 //! Ids count from 1. The id of a permanently deleted schema stays reserved for that schema. After a
 //! restore, ids continue from the number of seconds between 2020 and the restore, which fits in 31
 //! bits until 2088. That skips the ids that the backup lacks, unless on average more than one was
 //! assigned per second.
 
+use super::context::SchemaId;
 use super::limits::ID_MAX;
 use super::registry::Registry;
 use super::rows::{Guid, Ids};
@@ -60,21 +62,22 @@ impl Registry {
         if mutant::is(Mutant::SchemasIdsReused)
             && let Some(id) = self.retired.keys().next()
         {
-            return Ok(*id);
+            return Ok(id.id);
         }
         let last = self.ids.last.max(self.ids.forgotten).max(start_of(era)).min(ID_MAX);
-        let is_free = |id: &u32| self.schema(*id).is_none() && !self.retired.contains_key(id);
+        let is_free =
+            |id: &u32| self.schemas_numbered(*id).next().is_none() && !self.is_retired(*id);
         let next = (last + 1..=ID_MAX).find(is_free);
         next.ok_or_else(|| SchemaRejection::Full(format!("{ID_MAX} for schema ids")).into())
     }
 
-    /// Checks that an imported id has never named another schema.
-    pub(super) fn check_imported_id(&self, id: u32, guid: Guid) -> Result<(), Rejection> {
+    /// Checks that an imported id has never named another schema in its context.
+    pub(super) fn check_imported_id(&self, id: &SchemaId, guid: Guid) -> Result<(), Rejection> {
         let known = self.schema(id).map(|schema| schema.guid);
-        let fault = match known.or_else(|| self.retired.get(&id).copied()) {
+        let fault = match known.or_else(|| self.retired.get(id).copied()) {
             Some(known) if known == guid => return Ok(()),
             Some(_) => "belongs to another schema, or did before a permanent deletion",
-            None if id > self.ids.forgotten => return Ok(()),
+            None if id.id > self.ids.forgotten => return Ok(()),
             None => "may have belonged to a schema that was permanently deleted",
         };
         let text = format!("schema id {id} {fault}: import the schema with another id");

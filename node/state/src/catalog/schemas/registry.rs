@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::command::Selector;
 use super::config::{Config, Configs, Mode};
+use super::context::SchemaId;
 use super::limits::{BYTES_MAX, SUBJECTS_MAX, check_subject};
 use super::rows::{Converter, ConverterRow, Guid, Ids, Row, Schema, Version, name_bytes};
 use crate::catalog::cluster::CatalogVersion;
@@ -44,15 +45,17 @@ impl Subject {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Registry {
     pub(crate) ids: Ids,
-    schemas: BTreeMap<u32, Arc<Schema>>,
-    pub(crate) retired: BTreeMap<u32, Guid>,
+    /// Whether the cluster's feature level has contexts.
+    pub(super) has_contexts: bool,
+    schemas: BTreeMap<SchemaId, Arc<Schema>>,
+    pub(crate) retired: BTreeMap<SchemaId, Guid>,
     /// The entry with the empty name holds the registry's own settings, and is never removed.
     subjects: BTreeMap<String, Subject>,
-    guids: BTreeSet<(Guid, u32)>,
+    guids: BTreeSet<(Guid, SchemaId)>,
     /// The id, subject and number of each version.
-    holders: BTreeSet<(u32, String, u32)>,
+    holders: BTreeSet<(SchemaId, String, u32)>,
     /// The subject and version of each reference, and the id of the schema that has it.
-    referrers: BTreeSet<(String, u32, u32)>,
+    referrers: BTreeSet<(String, u32, SchemaId)>,
     bytes: usize,
 }
 
@@ -73,33 +76,51 @@ impl Registry {
     }
 
     /// Returns the schema with an id.
-    pub fn schema(&self, id: u32) -> Option<&Arc<Schema>> {
-        self.schemas.get(&id)
+    pub fn schema(&self, id: &SchemaId) -> Option<&Arc<Schema>> {
+        self.schemas.get(id)
     }
 
-    /// Returns the schemas with an identity, in id order.
+    /// Returns the schema of a version.
+    pub fn schema_of(&self, version: &Version) -> Option<&Arc<Schema>> {
+        self.schemas.get(&version.schema_id())
+    }
+
+    /// Returns the schemas that have an id in any context, that of the default context first.
+    pub fn schemas_numbered(&self, id: u32) -> impl Iterator<Item = &Arc<Schema>> {
+        let rest = self.schemas.range(SchemaId::from(id)..).map(|(_, schema)| schema);
+        rest.take_while(move |schema| schema.id == id)
+    }
+
+    /// Whether an id is reserved for a permanently deleted schema in any context.
+    pub fn is_retired(&self, id: u32) -> bool {
+        self.retired.range(SchemaId::from(id)..).next().is_some_and(|(first, _)| first.id == id)
+    }
+
+    /// Returns the schemas with an identity in all contexts, in id order.
     pub fn schemas_with(&self, guid: Guid) -> impl Iterator<Item = &Arc<Schema>> {
-        self.guids.range((guid, 0)..=(guid, u32::MAX)).filter_map(|(_, id)| self.schemas.get(id))
+        let rest = self.guids.range((guid, SchemaId::from(0))..);
+        rest.take_while(move |(found, _)| *found == guid).filter_map(|(_, id)| self.schemas.get(id))
     }
 
     /// Whether a version has the schema with this identity.
     pub fn has_schema(&self, version: &Version, guid: Guid) -> bool {
-        self.guids.contains(&(guid, version.id))
+        self.schema_of(version).is_some_and(|schema| schema.guid == guid)
     }
 
     /// Returns the versions that have a schema, including soft-deleted ones, sorted by subject.
-    pub fn holders(&self, id: u32) -> impl Iterator<Item = &Version> {
-        let rest = self.holders.range((id, String::new(), 0)..);
+    pub fn holders(&self, id: SchemaId) -> impl Iterator<Item = &Version> {
+        let rest = self.holders.range((id.clone(), String::new(), 0)..);
         rest.take_while(move |(held, ..)| *held == id)
             .filter_map(|(_, subject, number)| self.version(subject, *number))
     }
 
     /// Returns the ids of the schemas that refer to a version. Without `with_deleted`, it omits
     /// those that no live version has.
-    pub fn referrers(&self, version: &Version, with_deleted: bool) -> Vec<u32> {
-        let key = |id: u32| (version.subject.clone(), version.number, id);
-        let ids = self.referrers.range(key(0)..=key(u32::MAX)).map(|(.., id)| *id);
-        ids.filter(|id| with_deleted || self.holders(*id).any(|one| !one.is_deleted)).collect()
+    pub fn referrers(&self, version: &Version, with_deleted: bool) -> Vec<SchemaId> {
+        let key = |number: u32| (version.subject.clone(), number, SchemaId::from(0));
+        let found = self.referrers.range(key(version.number)..key(version.number + 1));
+        let is_live = |id: &SchemaId| self.holders(id.clone()).any(|one| !one.is_deleted);
+        found.map(|(.., id)| id.clone()).filter(|id| with_deleted || is_live(id)).collect()
     }
 
     /// Returns a subject, even if it only has settings.
@@ -164,10 +185,11 @@ impl Registry {
     /// Returns the settings of a subject, which need not exist, or for the empty name those of the
     /// registry.
     pub fn configs(&self, name: &str) -> Configs {
-        let unset = Config::default();
-        let [own, inherited] =
-            [name, ""].map(|name| self.subject(name).map_or(&unset, |subject| &subject.config));
-        Configs::new(own.clone(), inherited, self.ids.last)
+        Configs::new(self.own_config(name), &self.inherited(name), self.ids.last)
+    }
+
+    pub(super) fn own_config(&self, name: &str) -> Config {
+        self.subject(name).map(|subject| subject.config.clone()).unwrap_or_default()
     }
 
     pub(crate) fn require_writable(&self, name: &str) -> Result<(), Rejection> {
@@ -219,16 +241,17 @@ impl Registry {
         match row {
             Row::Ids(ids) => self.ids = ids,
             Row::Schema(schema) => {
-                self.remove_schema(schema.id);
+                let id = schema.schema_id();
+                self.remove_schema(&id);
                 self.bytes += schema.definition.bytes();
-                self.guids.insert((schema.guid, schema.id));
+                self.guids.insert((schema.guid, id.clone()));
                 for target in &schema.definition.references {
-                    self.referrers.insert((target.subject.clone(), target.version, schema.id));
+                    self.referrers.insert((target.subject.clone(), target.version, id.clone()));
                 }
-                self.schemas.insert(schema.id, Arc::new(schema));
+                self.schemas.insert(id, Arc::new(schema));
             }
             Row::Retired(retired) => {
-                self.retired.insert(retired.id, retired.guid);
+                self.retired.insert(retired.schema_id(), retired.guid);
             }
             Row::Subject(row) => {
                 self.bytes += row.config.bytes();
@@ -240,7 +263,7 @@ impl Registry {
             Row::Version(version) => {
                 self.remove_version(&version);
                 self.bytes += name_bytes(&version.subject);
-                self.holders.insert((version.id, version.subject.clone(), version.number));
+                self.holders.insert((version.schema_id(), version.subject.clone(), version.number));
                 let subject = self.entry(&version.subject);
                 subject.versions.insert(version.number, version);
             }
@@ -258,9 +281,9 @@ impl Registry {
     pub(crate) fn remove(&mut self, row: &Row) {
         match row {
             Row::Ids(_) => self.ids = Ids::default(),
-            Row::Schema(schema) => self.remove_schema(schema.id),
+            Row::Schema(schema) => self.remove_schema(&schema.schema_id()),
             Row::Retired(retired) => {
-                self.retired.remove(&retired.id);
+                self.retired.remove(&retired.schema_id());
             }
             Row::Subject(row) => {
                 if let Some(old) = self.subjects.remove(&row.name) {
@@ -279,12 +302,12 @@ impl Registry {
         self.subjects.entry(name.to_owned()).or_default()
     }
 
-    fn remove_schema(&mut self, id: u32) {
-        let Some(schema) = self.schemas.remove(&id) else { return };
+    fn remove_schema(&mut self, id: &SchemaId) {
+        let Some(schema) = self.schemas.remove(id) else { return };
         self.bytes -= schema.definition.bytes();
-        self.guids.remove(&(schema.guid, id));
+        self.guids.remove(&(schema.guid, id.clone()));
         for target in &schema.definition.references {
-            self.referrers.remove(&(target.subject.clone(), target.version, id));
+            self.referrers.remove(&(target.subject.clone(), target.version, id.clone()));
         }
     }
 
@@ -292,7 +315,7 @@ impl Registry {
         let subject = self.subjects.get_mut(&version.subject);
         if let Some(old) = subject.and_then(|subject| subject.versions.remove(&version.number)) {
             self.bytes -= name_bytes(&old.subject);
-            self.holders.remove(&(old.id, old.subject, old.number));
+            self.holders.remove(&(old.schema_id(), old.subject, old.number));
         }
     }
 

@@ -5,6 +5,7 @@ use kontiki_storage::key::{self, Space};
 use minicbor::{Decode, Encode};
 
 use super::config::Config;
+use super::context::SchemaId;
 use crate::catalog::cluster::CatalogVersion;
 
 /// The bytes that each row counts in addition to its texts, for its indexes and its label.
@@ -80,12 +81,23 @@ pub struct Schema {
     /// The schema's id.
     #[n(0)]
     pub id: u32,
-    /// The schema's identity. Only imports give one schema several ids.
+    /// The schema's identity. Only imports give one schema several ids in a context.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub guid: [u8; 16],
     /// The schema's definition.
     #[n(2)]
     pub definition: Definition,
+    /// The context of the id.
+    #[n(3)]
+    pub context: Option<String>,
+}
+
+impl Schema {
+    /// Returns the id with its context.
+    #[must_use]
+    pub fn schema_id(&self) -> SchemaId {
+        SchemaId { id: self.id, context: self.context.clone() }
+    }
 }
 
 /// One version of a subject.
@@ -109,6 +121,24 @@ pub struct Version {
     /// Registration time, in milliseconds since the Unix epoch.
     #[n(5)]
     pub created_ms: i64,
+    /// The context of the id. All versions of a subject have the same one.
+    #[n(6)]
+    pub context: Option<String>,
+}
+
+impl Version {
+    /// Returns the id of its schema, with the context.
+    #[must_use]
+    pub fn schema_id(&self) -> SchemaId {
+        SchemaId { id: self.id, context: self.context.clone() }
+    }
+
+    /// Returns the subject's name without the context.
+    #[must_use]
+    pub fn local_name(&self) -> &str {
+        let prefix = self.context.as_deref().unwrap_or_default();
+        self.subject.strip_prefix(prefix).unwrap_or(&self.subject)
+    }
 }
 
 /// Converts JSON messages from one version to another.
@@ -154,7 +184,7 @@ pub(crate) struct SubjectRow {
     pub config: Config,
 }
 
-/// The counters of the registry. None of them ever decreases.
+/// The counters of the registry, which all contexts share. None of them ever decreases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Ids {
     /// Only higher ids are assigned.
@@ -170,12 +200,24 @@ pub(crate) struct Ids {
 }
 
 /// Reserves the id of a permanently deleted schema for that schema.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Retired {
     #[n(0)]
     pub id: u32,
     #[cbor(n(1), with = "minicbor::bytes")]
     pub guid: [u8; 16],
+    #[n(2)]
+    pub context: Option<String>,
+}
+
+impl Retired {
+    pub(crate) fn new(SchemaId { id, context }: SchemaId, guid: Guid) -> Self {
+        Self { id, guid, context }
+    }
+
+    pub(crate) fn schema_id(&self) -> SchemaId {
+        SchemaId { id: self.id, context: self.context.clone() }
+    }
 }
 
 /// The value of any row of the registry.
@@ -199,8 +241,12 @@ impl Row {
     pub(crate) fn key(&self, space: Space) -> Bytes {
         match self {
             Self::Ids(_) => key::schema::ids(space),
-            Self::Schema(schema) => key::schema::definition(space, schema.id),
-            Self::Retired(retired) => key::schema::retired(space, retired.id),
+            Self::Schema(schema) => {
+                key::schema::definition(space, schema.id, schema.context.as_deref())
+            }
+            Self::Retired(retired) => {
+                key::schema::retired(space, retired.id, retired.context.as_deref())
+            }
             Self::Subject(subject) => key::schema::subject(space, &subject.name),
             Self::Version(version) => key::schema::version(space, &version.subject, version.number),
             Self::Converter(ConverterRow { subject, converter, .. }) => {

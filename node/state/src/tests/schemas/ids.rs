@@ -34,7 +34,8 @@ fn a_permanent_deletion_restarts_versions_but_frees_no_id() {
     catalog.register("b", schema(10)).unwrap();
     catalog.purge("a");
     catalog.0.reload();
-    assert!(catalog.registry().schema(1).is_some() && catalog.registry().schema(2).is_none());
+    assert!(catalog.registry().schema(&1.into()).is_some());
+    assert!(catalog.registry().schema(&2.into()).is_none());
     assert_eq!(catalog.register("a", schema(30)), Ok((1, 3)));
     catalog.set_mode("c", Mode::Import, false).unwrap();
     for id in [1, 2, 3] {
@@ -105,8 +106,12 @@ fn the_ids_of_old_deletions_stay_reserved_in_bounded_space() {
 }
 
 fn restored(old: &mut Fixture, minutes: i64) -> Fixture {
+    restored_into(old, Fixture::new(), minutes)
+}
+
+pub(super) fn restored_into(old: &mut Fixture, empty: Fixture, minutes: i64) -> Fixture {
     let era = NewEra { era: Era::at(1_800_000_000_000 + minutes * 60_000), ends: QueueEnds::new() };
-    let mut new = Fixture(old.0.restored_in_era(Fixture::new().0, true, Some(era)));
+    let mut new = Fixture(old.0.restored_in_era(empty.0, true, Some(era)));
     new.0.reload();
     new
 }
@@ -127,7 +132,7 @@ fn a_restore_keeps_all_rows_and_skips_the_ids_that_the_backup_lacks() {
     for name in ["a", "b", "c"] {
         assert_eq!(first.registry().subject(name), old.registry().subject(name));
     }
-    assert_eq!(first.registry().schema(3), old.registry().schema(3));
+    assert_eq!(first.registry().schema(&3.into()), old.registry().schema(&3.into()));
     assert_eq!(first.registry().bytes(), old.registry().bytes());
     assert_eq!(first.register("c", imported(30, 1, 1)), Err(NOT_PERMITTED));
     let ids = [&mut old, &mut of_empty, &mut first, &mut second]

@@ -9,7 +9,8 @@ use crate::history::schemas::{
     IMPORT_SUBJECT, QUEUE_SUBJECT, Schema, SchemasCall as Call, SchemasResponse as Response,
 };
 
-/// Compares all responses that have an id and a schema.
+/// Compares all responses that have an id and a schema. The workload uses only the default context;
+/// another one may import the same id for another schema.
 pub const SCHEMA_IDS_UNIQUE: Check = Check {
     name: "schema_ids_unique",
     guarantee: "no schema id ever names two schemas, even after an import or a permanent deletion",

@@ -94,7 +94,7 @@ async fn step(session: &Session, store: &str, read: Read, limit: usize) -> Resul
     let (start, is_backward) = (read.start, read.is_backward);
     let page = store::read(session, store, Read { limit: EVENTS_MAX, ..read }).await?;
     let (scanned, remaining) = progress(&page, start, is_backward);
-    let (mut decoder, mut rows) = (Decoder::new(session), Vec::new());
+    let (mut decoder, mut rows) = (Decoder::new(session, store), Vec::new());
     for event in page.events {
         let content = event.content;
         let data = decoder.content(&content.data, limit).await;

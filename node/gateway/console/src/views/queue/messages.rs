@@ -118,7 +118,7 @@ impl Row {
 }
 
 async fn rows(session: &Session, queue: &str, messages: &[(Message, DeliveryState)]) -> Vec<Row> {
-    let (mut decoder, mut rows) = (Decoder::new(session), Vec::new());
+    let (mut decoder, mut rows) = (Decoder::new(session, queue), Vec::new());
     for message in messages {
         rows.push(Box::pin(Row::of(&mut decoder, queue, message, PREVIEW_BYTES)).await);
     }
@@ -194,8 +194,8 @@ pub(super) async fn summary(request: &ViewRequest<'_>) -> Result<String, Error> 
 
 pub(super) async fn detail(request: &ViewRequest<'_>) -> Result<String, Error> {
     let (MessageParams { name, .. }, found) = (request.params()?, find(request).await?);
-    let row =
-        Box::pin(Row::of(&mut Decoder::new(request.session), &name, &found, DETAIL_BYTES)).await;
+    let mut decoder = Decoder::new(request.session, &name);
+    let row = Box::pin(Row::of(&mut decoder, &name, &found, DETAIL_BYTES)).await;
     let all = found.0.headers.iter().map(|header| (&header.name, header.value.as_ref()));
     to_json(&json!({ "message": row, "headers": headers(all) }))
 }

@@ -1,0 +1,55 @@
+//! Finds the schema that an id names. Imports can give the same id to a schema of each context.
+
+use std::sync::Arc;
+
+use kontiki_shards::{Code, Error, Kind, NameFilter};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::catalog::schemas::{Registry, Schema, Version};
+
+use crate::Schemas;
+
+impl Schemas {
+    /// Checks that the cluster has contexts.
+    ///
+    /// # Errors
+    /// The feature level is too low, or is not known yet.
+    pub fn check_contexts(&self) -> Result<(), Error> {
+        let needed = FeatureLevel::SCHEMA_CONTEXTS;
+        self.node.check_level(|current| {
+            if current >= needed {
+                return Ok(());
+            }
+            let detail = format!(
+                "contexts require feature level {needed}, but the cluster is at {current}: \
+                 upgrade all nodes, then run `kontiki cluster raise-feature-level`"
+            );
+            Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
+        })
+    }
+}
+
+/// Returns the schema that `id` names for a client that expects it in `subject`.
+///
+/// As in Confluent's registry, a subject with a context selects that context. Another one selects
+/// the first context in which a subject of that name has the id, or else the default context.
+/// Without a subject, an id that only one context has had also names its schema there.
+pub(crate) fn locate<'a>(
+    registry: &'a Registry,
+    id: u32,
+    subject: Option<&str>,
+    readable: &NameFilter,
+) -> Option<&'a Arc<Schema>> {
+    let key = registry.id_for(subject.unwrap_or_default(), id);
+    let (own, mut all) = (registry.schema(&key), registry.schemas_numbered(id));
+    match subject {
+        Some(_) if key.context.is_some() => own,
+        Some(name) => {
+            let is_named = |it: &Version| it.local_name() == name && readable.allows(&it.subject);
+            all.find(|schema| registry.holders(schema.schema_id()).any(is_named)).or(own)
+        }
+        None => {
+            let (first, second) = (all.next(), all.next());
+            own.or(first.filter(|_| second.is_none() && !registry.is_retired(id)))
+        }
+    }
+}
