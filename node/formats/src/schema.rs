@@ -77,14 +77,16 @@ impl Schema {
     ///
     /// # Errors
     ///
-    /// The text is too large, or does not have the general syntax of its format.
+    /// The text is too large, does not have the general syntax of its format, or is Avro that lacks
+    /// its references.
     pub fn parse_or_keep(
         format: Format,
         text: &str,
         dependencies: &[Dependency<'_>],
     ) -> Result<Self, SchemaError> {
         Self::parse(format, text, dependencies).or_else(|error| {
-            Unparsed::new(format, text, error).map(|kept| Self(Parsed::Verbatim(Box::new(kept))))
+            let kept = Unparsed::new(format, text, !dependencies.is_empty(), error)?;
+            Ok(Self(Parsed::Verbatim(Box::new(kept))))
         })
     }
 

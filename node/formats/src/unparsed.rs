@@ -12,15 +12,26 @@ pub(crate) struct Unparsed {
 }
 
 impl Unparsed {
-    /// Returns `error` if the text is too large, or does not even start like its format.
-    pub(crate) fn new(format: Format, text: &str, error: SchemaError) -> Result<Self, SchemaError> {
+    /// Returns `error` if the text is too large, or if no registry can have it. Keeping a mistake
+    /// would reserve its id for it permanently.
+    pub(crate) fn new(
+        format: Format,
+        text: &str,
+        has_references: bool,
+        error: SchemaError,
+    ) -> Result<Self, SchemaError> {
         let start = without_bom(text).trim_start();
         let is_json = start.starts_with(['{', '[', '"']);
         let is_plausible = match format {
             Format::Avro | Format::Json => is_json || start.starts_with('/'),
             Format::Protobuf => !is_json && !start.is_empty(),
         };
-        if !is_plausible || text.len() > SCHEMA_BYTES_MAX {
+        let is_truncated =
+            format != Format::Protobuf && error.0.contains("JSON: EOF while parsing");
+        // The request lacks its references, or the type of its JSON Schema.
+        let is_undefined =
+            format == Format::Avro && !has_references && error.0.contains("unknown type");
+        if !is_plausible || is_truncated || is_undefined || text.len() > SCHEMA_BYTES_MAX {
             return Err(error);
         }
         Ok(Self { format, text: text.to_owned(), error })
@@ -40,7 +51,7 @@ mod tests {
     fn an_unparsed_schema_keeps_its_text_and_accepts_nothing() {
         let deep = r#"{ "not": "#.repeat(200) + "{}" + &"}".repeat(200);
         for (format, text, valid) in [
-            (Format::Avro, r#" { "type": "future" } "#, r#""int""#),
+            (Format::Avro, r#" [ "int", "int" ] "#, r#""int""#),
             (Format::Json, deep.as_str(), "{}"),
             (Format::Protobuf, "edition = \"2023\";\nmessage M {}", "message M {}"),
         ] {
@@ -58,11 +69,15 @@ mod tests {
     }
 
     #[test]
-    fn text_of_another_syntax_or_beyond_the_size_limit_is_not_kept() {
+    fn a_mistake_or_text_beyond_the_size_limit_is_not_kept() {
         let large = "[".repeat(SCHEMA_BYTES_MAX + 1);
         for (format, text) in [
             (Format::Avro, "message M {}"),
             (Format::Json, large.as_str()),
+            (Format::Avro, r#"{"type":"object"}"#),
+            (Format::Avro, r#"["null","Money"]"#),
+            (Format::Avro, r#"{"type":"int""#),
+            (Format::Json, r#"{"type":"#),
             (Format::Protobuf, "{}"),
             (Format::Protobuf, " "),
         ] {

@@ -165,8 +165,8 @@ async fn a_failed_import_can_be_repeated_and_loses_nothing() {
     assert_eq!(new["id"], 6, "5 was the id of a permanently deleted schema");
 
     let lenient = Cluster::launch("schema-repeat-lenient", 1, LaunchConfig::default()).await;
-    let unknown = export.replace("float", "unknown");
-    expect(&lenient, "schema import -", &unknown, 0, "is imported, but is not a valid schema");
+    let repeated = export.replace(r#"\"float\""#, r#"[\"float\",\"float\"]"#);
+    expect(&lenient, "schema import -", &repeated, 0, "is imported, but is not a valid schema");
 
     // A registry that has subjects keeps its settings, and so does a subject with its own.
     run(&target, "schema config --reset", "");
