@@ -105,6 +105,28 @@ def check_consumers_on_two_nodes_compete(stream: str) -> None:
         assert next(first).id == events[6], "an acknowledgement makes room"
 
 
+def check_every_node_describes_the_consumers_of_all_nodes(stream: str) -> None:
+    client.create_subscription_to_stream(GROUP, stream, message_timeout=LONG_S)
+
+    def counts(info: SubscriptionInfo) -> list[tuple[int, int]]:
+        return sorted(
+            (it.total_items, it.in_flight_messages) for it in info.connections
+        )
+
+    with consume(stream, 2) as first:
+        with consume(stream, 3, other) as second:
+            append(stream, 5)
+            take(first, 2)
+            take(second, 3)
+            for address in NODES:
+                with connect(address) as asked:
+                    info = asked.get_subscription_info(GROUP, stream)
+                    [listed] = asked.list_subscriptions_to_stream(stream)
+                assert counts(info) == counts(listed) == [(2, 2), (3, 3)], info
+                assert all(each.from_ for each in info.connections), info
+        wait_for(stream, lambda info: counts(info) == [(2, 2)])
+
+
 def check_round_robin_alternates(stream: str) -> None:
     client.create_subscription_to_stream(GROUP, stream, consumer_strategy="RoundRobin")
     with consume(stream) as first, consume(stream) as second:
