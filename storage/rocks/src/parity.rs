@@ -34,6 +34,10 @@ pub struct ParityFiles {
     /// The SST files that were repaired. Also allows only one repair at a time.
     repaired: Mutex<BTreeSet<u64>>,
     repaired_pages: AtomicU64,
+    /// The SST file whose parity was verified last.
+    pub verified: AtomicU64,
+    /// The SST file whose repair failed last. Every read of it tries again, but logs nothing.
+    failed: AtomicU64,
 }
 
 pub fn table_path(dir: &Path, number: u64) -> PathBuf {
@@ -57,6 +61,8 @@ impl ParityFiles {
             version: AtomicU64::new(u64::MAX),
             repaired: Mutex::default(),
             repaired_pages: AtomicU64::new(0),
+            verified: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
         }
     }
 
@@ -101,7 +107,9 @@ impl ParityFiles {
                     true
                 }
                 Err(error) => {
-                    tracing::warn!(file = %path.display(), %error, "cannot repair an SST file");
+                    if self.failed.swap(number, Ordering::Relaxed) != number {
+                        tracing::warn!(file = %path.display(), %error, "cannot repair an SST file");
+                    }
                     false
                 }
             }
@@ -132,7 +140,7 @@ pub fn write_parity(table: &Path) -> io::Result<()> {
     file.write_all(crc)
 }
 
-fn read_parity(table: &Path) -> io::Result<Parity> {
+pub fn read_parity(table: &Path) -> io::Result<Parity> {
     let bytes = fs::read(parity_path(table))
         .map_err(|error| io::Error::new(error.kind(), format!("reading its parity: {error}")))?;
     Parity::decode(&bytes).ok_or_else(|| io::Error::other("its parity file is damaged too"))

@@ -187,6 +187,7 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
     };
     let (mut last_pass, mut failed) = (Instant::now(), false);
     while let Ok(busy) = erase_until_check() {
+        store.verify_next_parity();
         if (busy || failed) && last_pass.elapsed() < BUSY_INTERVAL {
             continue;
         }

@@ -113,6 +113,20 @@ fn an_overlay_reads_a_repaired_copy() {
 }
 
 #[test]
+fn a_damaged_or_missing_parity_file_is_rewritten_while_the_store_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    let parity = parity_path(&store_with_table(dir.path()));
+    let (original, mut engine) = (fs::read(&parity).unwrap(), open(dir.path()));
+    Arc::get_mut(&mut engine).unwrap().reclaimer = None;
+    invert(&parity, 1_000, 1);
+    engine.store.verify_next_parity();
+    assert!(fs::read(&parity).unwrap() == original);
+    fs::remove_file(&parity).unwrap();
+    engine.store.verify_next_parity();
+    assert!(fs::read(&parity).unwrap() == original);
+}
+
+#[test]
 fn incomplete_parity_files_are_rewritten_and_obsolete_ones_removed() {
     let dir = tempfile::tempdir().unwrap();
     let parity = parity_path(&store_with_table(dir.path()));

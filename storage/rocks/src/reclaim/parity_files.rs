@@ -8,7 +8,7 @@ use rocksdb::properties;
 
 use crate::engine::Store;
 use crate::low_space;
-use crate::parity::{Parity, named_table, parity_path, table_path, write_parity};
+use crate::parity::{Parity, named_table, parity_path, read_parity, table_path, write_parity};
 
 /// The bytes of SST files that one update reads at most, unless one file is larger.
 const UPDATE_BYTES_MAX: u64 = 256 << 20;
@@ -32,6 +32,23 @@ impl Store {
             Ok(false) => {}
             Err(error) => tracing::debug!(%error, "failed to list the SST or parity files"),
         }
+    }
+
+    /// Verifies the next parity file in turn, and rewrites it if it is damaged or missing. Must not
+    /// run concurrently with [`update_parity`](Self::update_parity).
+    pub fn verify_next_parity(&self) {
+        let Ok(live) = self.live_tables() else { return };
+        let later = self.parity.verified.load(Ordering::Relaxed) + 1;
+        let Some(&number) = live.range(later..).next().or(live.first()) else { return };
+        self.parity.verified.store(number, Ordering::Relaxed);
+        let table = table_path(&self.parity.dir, number);
+        let Err(error) = read_parity(&table) else { return };
+        if fs::remove_file(parity_path(&table)).is_ok() {
+            tracing::warn!(file = %table.display(), %error,
+                "rewriting the damaged parity of an SST file; check the disk");
+        }
+        self.parity.version.store(u64::MAX, Ordering::Relaxed);
+        self.update_parity();
     }
 
     /// Returns whether no work remains.
