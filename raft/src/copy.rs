@@ -59,6 +59,8 @@ impl RaftNode {
     /// Lets followers catch up by range copy. Call this once all nodes support it.
     pub fn allow_range_copy(&self) {
         self.0.source.allow_ranges();
+        // A salvage leaves incomplete replicas, which only a range copy completes.
+        self.0.staging.engine.allow_salvage(crate::salvage::has_peers);
     }
 
     /// Limits the bytes per second of this node's copies further than its options do.

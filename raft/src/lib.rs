@@ -36,6 +36,7 @@ mod options;
 mod probe;
 mod replica;
 mod reversion;
+pub mod salvage;
 mod scrub;
 mod shard;
 mod snapshot;

@@ -92,6 +92,11 @@ pub(crate) fn without_mark(applied: Bytes) -> Bytes {
     applied.slice(usize::from(is_incomplete(&applied))..)
 }
 
+/// Returns the value of an `applied` row with the mark of an incomplete replica.
+pub(crate) fn with_mark(applied: Bytes) -> Vec<u8> {
+    [&[INCOMPLETE_MARK], without_mark(applied).as_ref()].concat()
+}
+
 /// Extends a running checksum with rows.
 pub(crate) fn checksum(seed: u32, rows: &[Row]) -> u32 {
     rows.iter().fold(seed, |crc, row| {
@@ -157,8 +162,11 @@ impl Staging {
         let applied = self.engine.get(Family::State, &key::applied(space))?;
         let applied = applied.unwrap_or_else(|| codec::encode_applied(&AppliedState::default()));
         let mut row = WriteBatch::new();
-        let marked = [&[INCOMPLETE_MARK], without_mark(applied).as_ref()].concat();
-        row.put(Family::State, key::applied(space), marked);
+        if is_incomplete(&applied) {
+            // The copy will change more rows than a salvage has lost.
+            row.delete(Family::State, key::gaps(space));
+        }
+        row.put(Family::State, key::applied(space), with_mark(applied));
         self.engine.write(row).map(|_| ())
     }
 

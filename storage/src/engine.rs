@@ -75,6 +75,12 @@ impl KeyRange {
         self.start.as_ref() <= key && key < self.end.as_ref()
     }
 
+    /// Whether some key is in both ranges.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        (&self.start).max(&other.start) < (&self.end).min(&other.end)
+    }
+
     /// Whether the range contains no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -94,6 +100,18 @@ fn after_prefix(prefix: &[u8]) -> Bytes {
     }
     Bytes::from_static(&[0xff; 64])
 }
+
+/// A key range whose rows were in a damaged file, and are missing after a salvage.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Gap {
+    /// The column family of the rows.
+    pub family: Family,
+    /// The keys that the rows may have had.
+    pub range: KeyRange,
+}
+
+/// Decides from a store's rows whether a [salvage](Engine::allow_salvage) would help.
+pub type SalvageCondition = fn(&dyn View) -> bool;
 
 /// The order of a scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -196,6 +214,10 @@ pub trait Engine: View {
 
     /// Returns the failure that poisoned the engine, if any. Does no I/O.
     fn poison_reason(&self) -> Option<String>;
+
+    /// Lets the engine poison itself if it finds a file that it cannot repair while `condition`
+    /// holds. Its readable rows are then copied to a new store at the next start.
+    fn allow_salvage(&self, _condition: SalvageCondition) {}
 
     /// Returns the current resource usage.
     fn stats(&self) -> EngineStats;

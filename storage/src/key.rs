@@ -14,6 +14,7 @@
 //!   0  generation  the current generation
 //!   generation 1 and up, one Space for each state of a shard
 //!   1  applied     [] last applied log id, membership, time
+//!                  [1] the key ranges that a salvaged, incomplete replica lacks
 //!   2  cluster     []
 //!   3  counters    []
 //!   4  node        [node u32]
@@ -208,6 +209,14 @@ pub fn decode_generation(value: &[u8]) -> Result<u32, Error> {
 #[must_use]
 pub fn applied(space: Space) -> Bytes {
     state_key(space, APPLIED, 0).freeze()
+}
+
+/// Key of the row that lists the key ranges that an incomplete replica has lost in a salvage.
+#[must_use]
+pub fn gaps(space: Space) -> Bytes {
+    let mut key = state_key(space, APPLIED, 1);
+    key.put_u8(1);
+    key.freeze()
 }
 
 /// Key of the row that stores a data shard's feature level (the version number that enables new

@@ -4,18 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kontiki_cluster::Identity;
+use kontiki_raft::salvage::Salvaged;
 use kontiki_state::partition::transaction::STAGED;
+use kontiki_state::salvage::fill_gaps;
 use kontiki_storage::accounting::current_space;
 use kontiki_storage::files::SegmentReader;
 use kontiki_storage::id::{Offset, ReplicaId, ShardId};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Engine, Family, key};
-use kontiki_storage_rocks::Overlay;
+use kontiki_storage_rocks::{Overlay, Salvage};
 
 use crate::state::{ShardState, scan};
 use crate::{Error, Options};
@@ -34,6 +36,10 @@ pub(crate) struct DataDirectory {
     /// Whether the directory may have lost synced writes.
     pub is_damaged: bool,
     segments: SegmentReader,
+    /// The directory for `salvage`.
+    work: PathBuf,
+    /// A copy of the readable rows, made only if a shard has no intact replica.
+    salvage: OnceLock<Result<Salvage, kontiki_storage::Error>>,
     /// Keeps the node from starting.
     _lock: Option<File>,
 }
@@ -152,8 +158,21 @@ impl DataDirectory {
         let Some(membership) = identity.and_then(|it| it.membership) else { return Ok(None) };
         let replicas = kontiki_raft::inspect::replicas(engine.as_ref())?.into_iter().collect();
         let path = path.to_owned();
-        let directory = Self { path, engine, replicas, is_damaged, segments, _lock: lock };
+        let (work, salvage) = (overlay.with_extension("salvage"), OnceLock::new());
+        let directory =
+            Self { path, engine, replicas, is_damaged, segments, work, salvage, _lock: lock };
         Ok(Some((membership.cluster_id, directory)))
+    }
+
+    /// Returns a store in which the unreadable batches of a shard have a lost payload.
+    pub fn salvage(&self, shard: ShardId) -> Result<Arc<dyn Engine>, Error> {
+        let run = || Salvage::run(&self.path.join(ROWS_DIR), &self.work);
+        let Salvage { source, engine: store, gaps } =
+            self.salvage.get_or_init(run).as_ref().map_err(Clone::clone)?;
+        let (source, engine) = (source.engine.as_ref(), store.as_ref());
+        let (space, gaps) = Salvaged { source, engine, gaps }.prepare_reading(shard)?;
+        fill_gaps(source, engine, space, &gaps)?;
+        Ok(Arc::clone(store) as Arc<dyn Engine>)
     }
 
     /// Returns this directory's copy of the payload that another one has at `wanted`. If this

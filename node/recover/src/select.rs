@@ -11,12 +11,13 @@ use kontiki_raft::stored::{EntryId, StoredReplica, Voters};
 use kontiki_state::Stamp;
 use kontiki_state::catalog::{Catalog, Placement};
 use kontiki_state::shard::ShardMachine;
+use kontiki_storage::Engine;
 use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::BatchRow;
 
 use crate::Error;
-use crate::directory::Directories;
+use crate::directory::{DataDirectory, Directories};
 use crate::report::{ShardReport, Source};
 use crate::state::ShardState;
 
@@ -44,6 +45,27 @@ pub(crate) fn select(
     shard: ShardId,
     placement: Option<&Placement>,
 ) -> Result<Selection, Error> {
+    let intact = select_from(directories, shard, placement, |it| Ok(Arc::clone(&it.engine)))?;
+    if intact.state.is_some() || intact.report.notes.is_empty() {
+        return Ok(intact);
+    }
+    let mut salvaged = select_from(directories, shard, placement, |it| it.salvage(shard))?;
+    if salvaged.state.is_some() {
+        // Entries may be missing from the end of the log too.
+        salvaged.report.is_complete = false;
+        let note = "no replica is intact, so the readable rows of one were used";
+        salvaged.report.notes.push(note.to_owned());
+    }
+    Ok(salvaged)
+}
+
+/// Selects among the replicas in the stores that `open` returns.
+fn select_from(
+    directories: &Directories,
+    shard: ShardId,
+    placement: Option<&Placement>,
+    open: impl Fn(&DataDirectory) -> Result<Arc<dyn Engine>, Error>,
+) -> Result<Selection, Error> {
     let mut report = ShardReport::new(shard);
     let mut skip = |directory: usize, error: Error| {
         if !error.is_damage() {
@@ -56,7 +78,7 @@ pub(crate) fn select(
     let mut candidates: Vec<Candidate> = Vec::new();
     for (number, directory) in directories.all.iter().enumerate() {
         let Some(&id) = directory.replicas.get(&shard) else { continue };
-        match replay(directories, number, shard, id) {
+        match open(directory).and_then(|engine| replay(engine, number, shard, id)) {
             Ok(candidate) => candidates.extend(candidate),
             Err(error) => skip(number, error)?,
         }
@@ -103,15 +125,14 @@ pub(crate) fn select(
 
 /// Applies a replica's remaining entries. Returns `None` if the replica never received any.
 fn replay(
-    directories: &Directories,
+    engine: Arc<dyn Engine>,
     directory: usize,
     shard: ShardId,
     id: ReplicaId,
 ) -> Result<Option<Candidate>, Error> {
-    let engine = &directories.all[directory].engine;
     let mut replica = StoredReplica::read(engine.as_ref(), shard, id)?;
     let committed = replica.applied;
-    let mut state = ShardState::load(Arc::clone(engine), Some(directory), replica.space)?;
+    let mut state = ShardState::load(engine, Some(directory), replica.space)?;
     let stop = match apply_log(&mut replica, &mut state) {
         Ok(()) => None,
         Err(error) if error.is_damage() => state.reload().map(|()| Some(error))?,

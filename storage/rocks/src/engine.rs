@@ -9,7 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_storage::batch::{Op, WriteBatch};
-use kontiki_storage::engine::{EngineStats, KeyRange, Order, Row, ScanLimit, Sequence};
+use kontiki_storage::engine::{
+    EngineStats, KeyRange, Order, Row, SalvageCondition, ScanLimit, Sequence,
+};
 use kontiki_storage::erasure::{Outcome, RowsRequest};
 use kontiki_storage::{Engine, Error, Family, View};
 use rocksdb::statistics::Ticker;
@@ -28,6 +30,7 @@ use crate::range_delete::SmallRanges;
 use crate::reclaim::{self, DeletedBytes, Reclaimer};
 use crate::recovery::{self, BackgroundSync};
 use crate::reserve::Reserve;
+use crate::salvage;
 use crate::sync_marker::SyncMarkers;
 use crate::tuning;
 use crate::view::{self, Snapshot};
@@ -58,7 +61,7 @@ pub struct Store {
     reserve: Reserve,
     /// Whether RocksDB is configured for a [nearly full disk](low_space); `None` if unknown.
     pub is_low: Mutex<Option<bool>>,
-    poison: Arc<OnceLock<String>>,
+    pub poison: Arc<OnceLock<String>>,
     /// If a corrupt or unreadable file has made the store reject all writes, the error for that
     /// file.
     pub corruption: OnceLock<Error>,
@@ -76,6 +79,7 @@ pub struct Store {
     pub deleted: DeletedBytes,
     pub erasure: reclaim::erase::Requests,
     pub parity: ParityFiles,
+    pub salvage: salvage::Request,
 }
 
 /// The use that a store is opened for.
@@ -151,6 +155,7 @@ impl Store {
             deleted: DeletedBytes::default(),
             erasure: reclaim::erase::Requests::default(),
             parity,
+            salvage: salvage::Request::default(),
         };
         corruption_flag::verify(dir, &store)?;
         Ok(store)
@@ -257,6 +262,7 @@ impl Store {
         if error.is_corrupt() && self.parity.repair(&error) {
             error = Error::Poisoned(format!("{error}; the file is now repaired"));
         }
+        error = self.request_salvage(error);
         if error.is_corrupt() {
             self.corruption.get_or_init(|| {
                 corruption_flag::set(&self.dir, &error);
@@ -415,9 +421,9 @@ impl Drop for Store {
     }
 }
 
-impl View for RocksEngine {
+impl View for Store {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        view::get(&self.store, family, key, &ReadOptions::default())
+        view::get(self, family, key, &ReadOptions::default())
     }
 
     fn scan(
@@ -427,7 +433,23 @@ impl View for RocksEngine {
         order: Order,
         limit: ScanLimit,
     ) -> Result<Vec<Row>, Error> {
-        view::scan(&self.store, family, &range, order, limit, ReadOptions::default)
+        view::scan(self, family, &range, order, limit, ReadOptions::default)
+    }
+}
+
+impl View for RocksEngine {
+    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.store.get(family, key)
+    }
+
+    fn scan(
+        &self,
+        family: Family,
+        range: KeyRange,
+        order: Order,
+        limit: ScanLimit,
+    ) -> Result<Vec<Row>, Error> {
+        self.store.scan(family, range, order, limit)
     }
 }
 
@@ -460,6 +482,10 @@ impl Engine for RocksEngine {
 
     fn allow_journal(&self) {
         self.store.journal_allowed.store(true, Ordering::Relaxed);
+    }
+
+    fn allow_salvage(&self, condition: SalvageCondition) {
+        self.store.salvage.allow(condition);
     }
 
     fn erase(&self, request: RowsRequest) -> Option<Outcome> {

@@ -16,7 +16,8 @@
 //! instead of the WAL. The journal is written back into the WAL before RocksDB opens it.
 //!
 //! # Damaged SST files
-//! Each SST file gets a parity file, from which a failed read repairs it in place.
+//! Each SST file gets a parity file, from which a failed read repairs it in place. After more
+//! damage, a [`Salvage`] copies the readable rows to a new store.
 //!
 //! # Full disk
 //! The engine never rejects a write because of low disk space. Callers do that before anything is
@@ -44,6 +45,7 @@ mod range_delete;
 mod reclaim;
 mod recovery;
 mod reserve;
+mod salvage;
 mod sync_marker;
 mod tuning;
 mod view;
@@ -53,6 +55,7 @@ mod wal_links;
 pub use engine::RocksEngine;
 pub use options::{InvalidOption, Options};
 pub use overlay::Overlay;
+pub use salvage::{Salvage, salvage_if_requested};
 
 #[cfg(test)]
 mod tests;

@@ -63,7 +63,7 @@ pub fn get(
 ) -> Result<Option<Bytes>, Error> {
     let handle = store.handle(family);
     let found = store.parity.with_repair(|| store.db.get_pinned_cf_opt(handle, key, read));
-    let value = found.map_err(|e| read_error("read", family, &e))?;
+    let value = found.map_err(|e| store.request_salvage(read_error("read", family, &e)))?;
     Ok(value.map(|v| Bytes::copy_from_slice(&v)))
 }
 
@@ -75,7 +75,8 @@ pub fn scan(
     limit: ScanLimit,
     read: impl Fn() -> ReadOptions,
 ) -> Result<Vec<Row>, Error> {
-    store.parity.with_repair(|| scan_once(store, family, range, order, limit, read()))
+    let rows = store.parity.with_repair(|| scan_once(store, family, range, order, limit, read()));
+    rows.map_err(|error| store.request_salvage(error))
 }
 
 fn scan_once(

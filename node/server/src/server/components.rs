@@ -12,6 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, anyhow};
 use kontiki_broker::cluster::IdentityError;
 use kontiki_broker::{Broker, StartError};
+use kontiki_raft::salvage::Salvaged;
 use kontiki_raft::{Committer, FatalError};
 use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec, VOLUME_ENCRYPTED_LABEL};
 use kontiki_storage::Engine;
@@ -19,7 +20,7 @@ use kontiki_storage::error::UNREADABLE_ERRNOS;
 use kontiki_storage::files::Files;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::payload::Payloads;
-use kontiki_storage_rocks::{RocksEngine, mark};
+use kontiki_storage_rocks::{RocksEngine, Salvage, mark, salvage_if_requested};
 use rustix::io::Errno;
 
 use super::data_dir::{DataDir, DataDirError};
@@ -121,6 +122,10 @@ impl Storage {
                         "the key-value store's files are missing",
                     ));
                 }
+                salvage_if_requested(&rows, |Salvage { source, engine, gaps }| {
+                    let (source, engine) = (source.engine.as_ref(), engine.as_ref());
+                    Salvaged { source, engine, gaps }.prepare_node()
+                })?;
                 let engine = RocksEngine::open(&rows, row_options)?;
                 let rocks = Arc::downgrade(&engine);
                 let payloads = Arc::new(Files::open(&segments, segment_options)?);

@@ -26,7 +26,7 @@ const LOST: [(&str, u64); 7] = [
     ("_events", 1),
 ];
 
-fn run_with(cluster: &Cluster, command: &str, input: &str) -> Output {
+pub fn run_with(cluster: &Cluster, command: &str, input: &str) -> Output {
     let mut command = kontiki(cluster, &Vec::from_iter(command.split(' ')));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the command starts");
@@ -34,7 +34,7 @@ fn run_with(cluster: &Cluster, command: &str, input: &str) -> Output {
     child.wait_with_output().unwrap()
 }
 
-fn run(cluster: &Cluster, command: &str) -> String {
+pub fn run(cluster: &Cluster, command: &str) -> String {
     expect_success(&run_with(cluster, command, ""))
 }
 
@@ -117,7 +117,7 @@ async fn wait_for_output(cluster: &Cluster, command: &str, is_expected: impl Fn(
     .await;
 }
 
-async fn wait_for_text(cluster: &Cluster, command: &str, text: &str) {
+pub async fn wait_for_text(cluster: &Cluster, command: &str, text: &str) {
     wait_for_output(cluster, command, |output| output.contains(text)).await;
 }
 

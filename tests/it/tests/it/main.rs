@@ -17,6 +17,7 @@
 //! | `disk` | lost and corrupt disks |
 //! | `catch_up` | replicas that return after the log was purged, or with an empty disk |
 //! | `damaged_batches` | record batches without an intact copy |
+//! | `damaged_rows` | SST files that are damaged beyond their parity |
 //! | `slow_disks` | elections and publishes while syncs are slow |
 //! | `sizes` | empty, 50 kB and maximum-size messages on every path |
 //! | `compaction` | compacted topics: node failures, disk space, backup and restore |
@@ -56,6 +57,7 @@ mod command_line;
 mod compaction;
 mod cqrs;
 mod damaged_batches;
+mod damaged_rows;
 mod disk;
 mod erasure;
 mod event_commands;

@@ -1,0 +1,76 @@
+//! Tests which gaps a node can start with, and what they change.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::memory::{Disk, MemoryEngine};
+use kontiki_storage::payload::PayloadLocation;
+
+use super::*;
+use crate::types::{Membership, StoredMembership, log_id};
+
+const SHARD: ShardId = ShardId(1);
+
+/// Returns a store whose replica of `shard` has applied entry 5.
+fn store(shard: ShardId, voters: &[u64]) -> Arc<MemoryEngine> {
+    let set = BTreeSet::from_iter(voters.iter().copied());
+    let membership = Membership::new_with_defaults(vec![set], voters.iter().copied());
+    let membership = StoredMembership::new(Some(log_id(1, 1)), membership);
+    let applied = AppliedState { log_id: Some(log_id(1, 5)), membership, time_ms: 0 };
+    let mut rows = WriteBatch::new();
+    rows.put(Family::State, key::replica(shard), 1_u64.to_be_bytes().to_vec());
+    rows.put(Family::State, key::applied(Space::first(shard)), codec::encode_applied(&applied));
+    let engine = MemoryEngine::open(&Disk::new());
+    engine.write(rows).unwrap();
+    engine
+}
+
+fn prepare(engine: &MemoryEngine, family: Family, range: KeyRange) -> Result<(), Error> {
+    Salvaged { source: engine, engine, gaps: &[Gap { family, range }] }.prepare_node()
+}
+
+fn batches(shard: ShardId) -> KeyRange {
+    key::batches(Space::first(shard), PartitionId(1), Offset(3), Offset(9))
+}
+
+fn is_marked(engine: &MemoryEngine) -> bool {
+    is_incomplete(&engine.get(Family::State, &key::applied(Space::first(SHARD))).unwrap().unwrap())
+}
+
+#[test]
+fn a_gap_in_the_state_makes_a_replica_incomplete_and_releases_its_payloads() {
+    let (engine, space) = (store(SHARD, &[1, 2, 3]), Space::first(SHARD));
+    let location = PayloadLocation { segment: SegmentId(1), offset: 0, length: 9, crc: 0 };
+    let mut rows = WriteBatch::new();
+    rows.acquire(location, batches(SHARD).start);
+    Accounting::open(engine.as_ref()).unwrap().write(engine.as_ref(), space, rows).unwrap();
+
+    prepare(&engine, Family::State, batches(SHARD)).unwrap();
+    assert!(is_marked(&engine));
+    assert_eq!(Accounting::open(engine.as_ref()).unwrap().live_bytes(SegmentId(1)), 0);
+    let later = Salvaged { source: engine.as_ref(), engine: engine.as_ref(), gaps: &[] };
+    assert_eq!(later.prepare_reading(SHARD).unwrap(), (space, vec![batches(SHARD)]));
+}
+
+#[test]
+fn a_gap_is_refused_if_no_range_copy_can_fill_it() {
+    for (shard, voters) in [(SHARD, &[1][..]), (ShardId::CATALOG, &[1, 2, 3][..])] {
+        let engine = store(shard, voters);
+        assert!(!has_peers(engine.as_ref()));
+        assert!(prepare(&engine, Family::State, batches(shard)).is_err());
+    }
+    let engine = store(SHARD, &[1, 2, 3]);
+    assert!(has_peers(engine.as_ref()));
+    assert!(prepare(&engine, Family::Log, key::raft_entries(SHARD, 4, 7)).is_err());
+    assert!(prepare(&engine, Family::State, key::replicas()).is_err());
+}
+
+#[test]
+fn a_gap_among_applied_entries_only_purges_them() {
+    let engine = store(SHARD, &[1, 2, 3]);
+    prepare(&engine, Family::Log, key::raft_entries(SHARD, 4, 6)).unwrap();
+    let purged = engine.get(Family::Log, &key::raft_purged(SHARD)).unwrap();
+    assert_eq!(purged, Some(codec::encode_log_id(&log_id(1, 5))));
+    assert!(!is_marked(&engine));
+}

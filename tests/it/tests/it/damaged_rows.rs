@@ -1,0 +1,126 @@
+//! Batches in SST files that are damaged beyond their parity: the salvage, and `recover`.
+
+use std::path::Path;
+
+use kontiki_it::{Cluster, LaunchConfig, files};
+use sha2::{Digest as _, Sha256};
+
+use crate::command_line::expect_success;
+use crate::damaged_batches::{run, run_with, wait_for_text};
+use crate::recovery::{recover, report, take_data};
+
+const BATCHES: usize = 9;
+
+/// Starts nodes with one data shard, which store all batches of these tests in rows.
+async fn launch(name: &str, nodes: u32) -> Cluster {
+    let config = Some("[raft]\ninline_bytes_max = 65536\n[cluster]\nshards = 1\n".to_owned());
+    Cluster::launch(name, nodes, LaunchConfig { config, ..LaunchConfig::default() }).await
+}
+
+/// Returns incompressible text that fills an SST block, and begins with `<NAME:NUMBER>`.
+fn body(name: &str, number: usize) -> String {
+    let bytes = (0..200).flat_map(|part| Sha256::digest(format!("{name} {number} {part}")));
+    let text = Vec::from_iter(bytes.map(|byte| format!("{byte:02x}"))).concat();
+    format!("<{name}:{number}>{text}")
+}
+
+fn fill_topic(cluster: &Cluster) {
+    run(cluster, "topic create log --partitions 1");
+    for number in 0..BATCHES {
+        expect_success(&run_with(cluster, "produce log", &body("log", number)));
+    }
+}
+
+fn assert_topic_has(cluster: &Cluster, numbers: impl Iterator<Item = usize>) {
+    let expected = Vec::from_iter(numbers.map(|number| body("log", number) + "\n")).concat();
+    assert!(run(cluster, "consume log --until-end") == expected, "the records differ");
+}
+
+/// Stops a node with all its rows in SST files, which RocksDB writes when it opens a store.
+async fn stop_flushed(cluster: &mut Cluster, id: u32) {
+    cluster.node(id).terminate().await;
+    cluster.node(id).start();
+    cluster.node(id).wait_ready().await;
+    cluster.node(id).terminate().await;
+}
+
+/// Damages each SST file that has `text`, and removes its parity.
+fn damage(data: &Path, text: &str) {
+    let mut count = 0;
+    for path in files::list_recursive(data) {
+        if path.extension() == Some("sst".as_ref())
+            && let Some(at) = files::find_bytes(&path, text.as_bytes()).unwrap()
+        {
+            files::flip_bit(&path, at).unwrap();
+            // An earlier call may have removed it.
+            let _ = std::fs::remove_file(path.with_extension("parity"));
+            count += 1;
+        }
+    }
+    assert!(count > 0, "no SST file has {text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_replicas_with_different_damaged_rows_heal_from_the_third() {
+    let mut cluster = launch("salvaged", 3).await;
+    cluster.wait_until_stable(3).await;
+    fill_topic(&cluster);
+    wait_for_text(&cluster, "cluster health", "healthy: all").await;
+    for id in [2, 3] {
+        stop_flushed(&mut cluster, id).await;
+    }
+    for (id, text) in [(2, "<log:2>"), (3, "<log:4>")] {
+        damage(&cluster.node(id).spec.data, text);
+        cluster.node(id).start();
+    }
+    // The scrub finds the damage.
+    for id in [2, 3] {
+        assert_eq!(cluster.node(id).wait_for_exit().await.code(), Some(20));
+        cluster.node(id).kill();
+    }
+    for id in [2, 3] {
+        cluster.node(id).start();
+    }
+    cluster.wait_ready().await;
+    wait_for_text(&cluster, "cluster health", "healthy: all").await;
+    for id in [2, 3] {
+        cluster.transfer_leadership(1, id).await;
+        assert_topic_has(&cluster, 0..BATCHES);
+        let log = std::fs::read_to_string(&cluster.node(id).spec.log).unwrap();
+        assert!(log.contains("salvaged the readable rows"), "{log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_saves_the_batches_around_unreadable_rows() {
+    let mut cluster = launch("recovered-rows", 1).await;
+    fill_topic(&cluster);
+    run(&cluster, "queue create jobs");
+    for number in 0..BATCHES {
+        run(&cluster, &format!("queue send jobs {}", body("jobs", number)));
+    }
+    for number in 0..BATCHES {
+        let data = format!("\"{}\"", body("event", number));
+        expect_success(&run_with(&cluster, "event append order --type Placed", &data));
+    }
+    stop_flushed(&mut cluster, 1).await;
+    let (kept, data) = take_data(cluster);
+    for text in ["<log:4>", "<jobs:2>", "<event:3>"] {
+        damage(&data[0], text);
+    }
+    let target = kept.path().join("backups");
+    let report = report(&recover(&[&data[0]], &target));
+    let lost = report["shards"][1]["lost"].as_array().unwrap().iter().map(|it| {
+        assert_eq!(it["first_offset"], it["last_offset"]);
+        (it["name"].as_str().unwrap(), it["first_offset"].as_u64().unwrap())
+    });
+    assert_eq!(Vec::from_iter(lost), [("log", 4), ("jobs", 2), ("_events", 3)], "{report}");
+
+    let restored = launch("restored-rows", 1).await;
+    run(&restored, &format!("backup restore {}", target.display()));
+    assert_topic_has(&restored, (0..BATCHES).filter(|number| *number != 4));
+    let jobs = run(&restored, "queue receive jobs --max 3 --ack");
+    assert!(["<jobs:0>", "<jobs:1>", "<jobs:3>"].iter().all(|it| jobs.contains(it)));
+    let events = run(&restored, "event read order");
+    assert!(["<event:2>", "$lost", "<event:4>"].iter().all(|it| events.contains(it)));
+}
