@@ -41,7 +41,8 @@
 //!   25 group state [name] a group's members and their assignments
 //!   26 committed   [length of name u8][name][topic u64][partition u32] a committed offset
 //!   27 pending     [length of name u8][name][topic u64][partition u32] the offsets that
-//!                  unfinished transactions will commit
+//!                  unfinished transactions will commit. In both, a name of more than 255 bytes
+//!                  is [its first 64 bytes][0xff][its SHA-256]
 //!   28 aborted     [partition u64][marker offset u64] the range of an aborted transaction
 //!   29 index       [partition u64]... event streams and lookups by key; see [`index`]
 //!   30 quota       [encoded entity] a quota of Kafka clients

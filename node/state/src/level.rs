@@ -152,6 +152,8 @@ impl FeatureLevel {
     /// The feature level from which the outputs of a unit of work follow those of the units that it
     /// depends on.
     pub const UNIT_ORDER: Self = Self(9);
+    /// The feature level from which `$acl` in a stream's metadata restricts who may write.
+    pub const STREAM_RULES: Self = Self(9);
     /// The feature level from which retention stops at the last stable offset.
     pub const STABLE_RETENTION: Self = Self(9);
     /// The feature level from which a redelivery does not overtake a higher priority at
@@ -159,14 +161,20 @@ impl FeatureLevel {
     pub const PRIORITY_AT_LIMIT: Self = Self(9);
     /// The feature level that introduces the configs of groups and brokers for Kafka clients.
     pub const KAFKA_CONFIGS: Self = Self(9);
+    /// The feature level from which `min.insync.replicas` can exceed a majority.
+    pub const IN_SYNC_REPLICAS: Self = Self(9);
     /// The feature level from which a Kafka reassignment stores the order of the replicas.
     pub const REPLICA_ORDER: Self = Self(9);
+    /// The feature level from which a consumer group's name can exceed 255 bytes.
+    pub const LONG_GROUP_NAMES: Self = Self(9);
     /// The feature level from which a queue or topic policy may have any IAM condition.
     pub const POLICY_KEYS: Self = Self(9);
     /// The feature level that introduces the settings for data contracts in the schema registry.
     pub const DATA_CONTRACTS: Self = Self(9);
     /// The feature level from which the registry stores JSON schemas that older nodes cannot parse.
     pub const ANY_JSON_SCHEMA: Self = Self(9);
+    /// The feature level from which a subject's name can select a context of the schema registry.
+    pub const SCHEMA_CONTEXTS: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }
