@@ -7,7 +7,9 @@
 mod client;
 mod copy_source;
 mod foreign;
+mod in_flight;
 mod network;
+mod pacing;
 mod peers;
 mod quorum_probe;
 mod ranges;

@@ -26,6 +26,7 @@ pub struct Metrics {
     pub(crate) compacted_bytes: Counter,
     pub(crate) catch_up_entries: Gauge<u64, AtomicU64>,
     pub(crate) catch_up_overruns: Counter,
+    pub(crate) append_requests: Counter,
     pub(crate) copy_sent_bytes: Counter,
     pub(crate) damaged_batches: Gauge,
     pub(crate) lost_batches: Gauge,
@@ -58,6 +59,7 @@ impl Default for Metrics {
             compacted_bytes: Counter::default(),
             catch_up_entries: Gauge::default(),
             catch_up_overruns: Counter::default(),
+            append_requests: Counter::default(),
             copy_sent_bytes: Counter::default(),
             damaged_batches: Gauge::default(),
             lost_batches: Gauge::default(),
@@ -108,6 +110,8 @@ impl Metrics {
         raft.register("catch_up_overruns", help, self.catch_up_overruns.clone());
         let help = "Bytes sent to other replicas in snapshots and range copies";
         raft.register("copy_sent_bytes", help, self.copy_sent_bytes.clone());
+        let help = "AppendEntries requests sent to followers, except heartbeats";
+        raft.register("append_requests", help, self.append_requests.clone());
         let help = "Record batches that are damaged on this node and not repaired yet";
         raft.register("damaged_batches", help, self.damaged_batches.clone());
         let help = "Damaged record batches of which no replica has an intact copy";

@@ -31,6 +31,7 @@ use crate::machine::MachineFactory;
 use crate::metrics::Metrics;
 use crate::observer::observe;
 use crate::options::Options;
+use crate::options::linger;
 use crate::probe::Probe;
 use crate::replica::Raft;
 use crate::replica::{ReplicaContext, StateMachine};
@@ -130,7 +131,9 @@ impl NodeInner {
             window: options.append_window,
             window_bytes: options.append_window.saturating_mul(options.append_bytes_max),
             timeout: Duration::from_millis(options.append_timeout_ms),
-            commit_linger: options.commit_linger(shard),
+            commit_linger: linger(shard, options.commit_gather_ms),
+            replication_linger: linger(shard, options.replication_gather_ms),
+            append_requests: self.metrics.append_requests.clone(),
             log: log.clone(),
             progress: progress.clone(),
             followers: Followers::default(),

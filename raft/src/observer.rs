@@ -24,6 +24,11 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
             let leader = metrics.current_leader.map(ReplicaId);
             let leads = metrics.state.is_leader() && leader == Some(shard.replica());
             let term = metrics.vote.leader_id.term;
+            *shard.0.progress.voters() =
+                match &metrics.membership_config.membership().get_joint_config()[..] {
+                    [voters] => voters.iter().copied().map(ReplicaId).collect(),
+                    _ => Vec::new(),
+                };
             shard.0.progress.set_leader(leader, term, leads);
             if leader.is_some() && leader != last_leader {
                 // The first leader that this replica sees is not counted as a leader change.

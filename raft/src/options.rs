@@ -25,6 +25,10 @@ pub struct Options {
     /// Maximum time that a leader delays a commit index update to send it with the next entries. 0:
     /// no delay. The catalog shard never delays it, because every node waits for catalog changes.
     pub commit_gather_ms: u64,
+    /// Maximum time that a leader collects entries for a follower that its quorum does not need,
+    /// which saves that follower most of its syncs. A write takes this much longer if a faster
+    /// follower suddenly stalls. At most 100. 0: all followers get every entry at once.
+    pub replication_gather_ms: u64,
     /// Minimum election timeout. A follower starts an election after hearing nothing from the
     /// leader for `election_timeout_ms_max` (the leader lease) plus at least this time. It also
     /// votes for no other candidate for this long after responding to its leader, even across a
@@ -117,6 +121,7 @@ impl Default for Options {
             heartbeat_ms: 160,
             heartbeat_gather_ms: 40,
             commit_gather_ms: 20,
+            replication_gather_ms: 4,
             election_timeout_ms_min: 300,
             election_timeout_ms_max: 340,
             inline_bytes_max: 4 << 10,
@@ -186,6 +191,8 @@ impl Options {
             "must be at most 1,000, because followers keep entries in memory until they learn of \
              the commit",
         )?;
+        let gather_ms = self.replication_gather_ms;
+        rule(gather_ms <= 100, "replication_gather_ms", gather_ms, "must be at most 100")?;
         rule(
             self.election_timeout_ms_min * 2 >= self.heartbeat_ms * 3,
             "election_timeout_ms_min",
@@ -287,13 +294,6 @@ impl Options {
         self.election_timeout_ms_min
     }
 
-    /// Returns how long a leader may delay announcing a new commit index, to send it with new
-    /// entries.
-    pub(crate) fn commit_linger(&self, shard: ShardId) -> Duration {
-        let immediate = shard == ShardId::CATALOG;
-        Duration::from_millis(if immediate { 0 } else { self.commit_gather_ms })
-    }
-
     /// Returns the openraft configuration derived from these settings.
     pub(crate) fn raft(&self, shard: ShardId) -> openraft::Config {
         openraft::Config {
@@ -319,6 +319,11 @@ impl Options {
             ..openraft::Config::default()
         }
     }
+}
+
+/// Returns how long a shard's leader may delay a request. Every node waits for the catalog.
+pub(crate) fn linger(shard: ShardId, ms: u64) -> Duration {
+    Duration::from_millis(if shard == ShardId::CATALOG { 0 } else { ms })
 }
 
 #[cfg(test)]

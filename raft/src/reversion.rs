@@ -41,6 +41,23 @@ impl Followers {
         followers.insert(follower, Arc::downgrade(&acknowledged));
         acknowledged
     }
+
+    /// Whether a majority of `voters` other than `follower` has `entry`, counting the leader.
+    pub(crate) fn has_quorum_without(
+        &self,
+        follower: ReplicaId,
+        voters: &[ReplicaId],
+        leader: Vote,
+        entry: LogId,
+    ) -> bool {
+        let followers = self.0.lock().expect("nothing panics under this lock");
+        let has_entry = |voter: &&ReplicaId| {
+            let acknowledged = followers.get(voter).and_then(Weak::upgrade);
+            voter.0 == leader.leader_id.voted_for
+                || **voter != follower && acknowledged.is_some_and(|it| it.includes(leader, entry))
+        };
+        voters.iter().filter(has_entry).count() * 2 > voters.len()
+    }
 }
 
 /// The last entry that one follower has acknowledged.

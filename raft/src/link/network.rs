@@ -1,7 +1,6 @@
 //! Implements openraft's network traits: one [`Network`] per shard and follower, multiplexed over
 //! the shared peer links.
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,10 +18,13 @@ use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderResponse,
 };
+use prometheus_client::metrics::counter::Counter;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use super::client::{AppendSession, Link, Links};
+use super::in_flight::InFlightAppends;
+use super::pacing::{Pacing, Sent};
 use super::{CopySource, QuorumProbe, snapshot};
 use crate::codec;
 use crate::election::VOTE_TIMEOUT_FACTOR;
@@ -51,6 +53,8 @@ pub(crate) struct NetworkFactory {
     pub(crate) window_bytes: usize,
     pub(crate) timeout: Duration,
     pub(crate) commit_linger: Duration,
+    pub(crate) replication_linger: Duration,
+    pub(crate) append_requests: Counter,
     pub(crate) log: Arc<ShardLog>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) followers: Followers,
@@ -223,7 +227,11 @@ impl Network {
             in_flight: InFlightAppends::default(),
             timer: Box::pin(tokio::time::sleep(self.factory.timeout)),
             sequence: 0,
-            sent_at: Instant::now(),
+            pacing: Pacing::new(
+                self.factory.replication_linger,
+                self.factory.commit_linger,
+                Instant::now(),
+            ),
             sent_index: 0,
             last: None,
             vote: None,
@@ -251,45 +259,11 @@ impl Network {
     }
 }
 
-/// Tracks in-flight AppendEntries requests, and the responses that are not yet passed to openraft.
-///
-/// openraft takes a response to also confirm the empty requests sent right after it, and extends
-/// the leader lease accordingly. Those requests may have been lost, so a response is held back
-/// until they are answered too.
-#[derive(Default)]
-struct InFlightAppends {
-    /// For each in-flight request, the size of its entries; 0 if it has none.
-    requests: VecDeque<usize>,
-    /// The sum of `requests`.
-    bytes: usize,
-    responses: VecDeque<AppendResult>,
-}
-
-impl InFlightAppends {
-    fn on_sent(&mut self, entry_bytes: usize) {
-        self.requests.push_back(entry_bytes);
-        self.bytes += entry_bytes;
-    }
-
-    fn on_response(&mut self, response: AppendResult) {
-        self.bytes -= self.requests.pop_front().unwrap_or(0);
-        self.responses.push_back(response);
-    }
-
-    /// Returns the next AppendEntries response to pass to openraft. It is held back while an empty
-    /// request sent right after it is still unanswered.
-    fn pop_response(&mut self) -> Option<AppendResult> {
-        let covers_more = self.requests.front() == Some(&0);
-        let rejected = self.responses.back().is_some_and(Result::is_err);
-        if covers_more && !rejected { None } else { self.responses.pop_front() }
-    }
-}
-
 /// The ordered AppendEntries requests of one replication stream to a follower.
 ///
 /// openraft creates an empty request whenever the commit index changes, which would double the
 /// number of messages. To avoid that, a request is taken from openraft only if there are entries to
-/// send or the stream has been idle for a while.
+/// send or the stream has been idle for a while. [`Pacing`] can delay it further.
 struct Pipeline<'s, S> {
     network: &'s Network,
     session: AppendSession,
@@ -299,7 +273,7 @@ struct Pipeline<'s, S> {
     in_flight: InFlightAppends,
     timer: Pin<Box<Sleep>>,
     sequence: u64,
-    sent_at: Instant,
+    pacing: Pacing,
     /// The highest log index that this stream has sent to the follower, or named as `prev_log_id`.
     sent_index: u64,
     /// The last entry that was sent.
@@ -330,8 +304,11 @@ where
             let has_capacity = self.in_flight.requests.len() < factory.window
                 && self.in_flight.bytes < factory.window_bytes;
             let open = has_capacity && !self.input.is_done();
-            let linger_until = self.sent_at + factory.commit_linger;
-            let polls_input = open && (self.has_entries() || linger_until <= Instant::now());
+            let now = Instant::now();
+            let paused_until = self.pacing.entries_due().filter(|due| now < *due);
+            let linger_until = paused_until.unwrap_or(self.pacing.commit_due());
+            let polls_input =
+                open && paused_until.is_none() && (self.has_entries() || linger_until <= now);
             let wake_at = if open && !polls_input { linger_until.min(deadline) } else { deadline };
             // Resetting a timer is costly, so do it only if the timer has fired or must fire
             // earlier.
@@ -343,7 +320,7 @@ where
                 response = self.session.responses.recv(), if has_in_flight => {
                     match self.decode_response(response) {
                         Ok(response) => {
-                            self.in_flight.on_response(response);
+                            self.on_response(response);
                             deadline = Instant::now() + factory.timeout;
                         }
                         // Unprocessed responses are lost when the stream ends. That is safe,
@@ -353,7 +330,7 @@ where
                 }
                 request = self.input.next(), if polls_input => {
                     if let Some(request) = request
-                        && let Err(error) = self.send(&request).await
+                        && let Err(error) = self.send(request).await
                     {
                         return Some(self.failed(rpc_error(&error)));
                     }
@@ -361,7 +338,7 @@ where
                 }
                 // `changed` cannot fail: the Raft log owns the channel's sender and outlives this
                 // stream.
-                _ = self.appended.changed(), if open && !polls_input => {}
+                _ = self.appended.changed(), if open && !polls_input && paused_until.is_none() => {}
                 () = self.timer.as_mut(), if has_in_flight || open && !polls_input => {
                     if has_in_flight && deadline <= Instant::now() {
                         let timed_out = self.session.error("AppendEntries timed out");
@@ -378,18 +355,40 @@ where
         self.sequence < 2 || *self.appended.borrow_and_update() > self.sent_index
     }
 
-    async fn send(&mut self, request: &AppendRequest) -> Result<(), super::client::Unreachable> {
-        let (body, payloads) = codec::encode_append(request);
+    fn on_response(&mut self, response: AppendResult) {
+        let matched = response.as_ref().ok().copied().flatten();
+        if self.in_flight.on_response(response)
+            && let (Some(vote), Some(matched)) = (self.vote, matched)
+        {
+            let Network { factory, target, acknowledged, .. } = self.network;
+            acknowledged.record(vote, Some(matched));
+            let voters = factory.progress.voters();
+            let is_spare = factory.followers.has_quorum_without(*target, &voters, vote, matched);
+            self.pacing.set_spare(is_spare);
+        }
+    }
+
+    async fn send(&mut self, mut request: AppendRequest) -> Result<(), super::client::Unreachable> {
+        let last = request.entries.last().map(|entry| entry.log_id);
+        self.last = last.or(self.last);
+        self.sent_index = last.or(request.prev_log_id).map_or(0, |id| id.index);
+        let sent = Sent {
+            entries: request.entries.len(),
+            bytes: request.entries.iter().map(crate::types::entry_size).sum(),
+            is_uncommitted: request.leader_commit < last,
+            has_backlog: *self.appended.borrow() > self.sent_index,
+        };
+        if !self.pacing.on_sent(sent, Instant::now()) {
+            request.leader_commit = None;
+        }
+        let (body, payloads) = codec::encode_append(&request);
         let mut frame = self.network.frame(FrameKind::Append, body, payloads);
         self.sequence += 1;
         self.vote = Some(request.vote);
         frame.session = self.session.id;
         frame.sequence = self.sequence;
-        self.in_flight.on_sent(request.entries.iter().map(crate::types::entry_size).sum());
-        self.last = request.entries.last().map(|entry| entry.log_id).or(self.last);
-        let sent_index = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.sent_index = sent_index.map_or(0, |sent_index| sent_index.index);
-        self.sent_at = Instant::now();
+        self.in_flight.on_sent(sent.bytes);
+        self.network.factory.append_requests.inc();
         self.session.send(frame).await
     }
 
@@ -539,48 +538,5 @@ impl RaftNetworkV2<Types> for Network {
         let frame = self.frame(FrameKind::TransferLeader, body, Vec::new());
         self.call(frame, option.hard_ttl().max(Duration::from_millis(500))).await?;
         Ok(Ok(()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::types::log_id;
-
-    fn id(index: u64) -> LogId {
-        log_id(1, index)
-    }
-
-    #[test]
-    fn response_is_withheld_until_following_empty_requests_have_responses() {
-        let mut in_flight = InFlightAppends::default();
-        in_flight.on_sent(100);
-        in_flight.on_sent(0);
-        in_flight.on_sent(0);
-        in_flight.on_sent(100);
-        in_flight.on_response(Ok(Some(id(5))));
-        assert_eq!(in_flight.pop_response(), None);
-        in_flight.on_response(Ok(Some(id(5))));
-        assert_eq!(in_flight.pop_response(), None);
-        in_flight.on_response(Ok(Some(id(5))));
-        for _ in 0..3 {
-            assert_eq!(in_flight.pop_response(), Some(Ok(Some(id(5)))));
-        }
-        assert_eq!(in_flight.pop_response(), None);
-        in_flight.on_response(Ok(Some(id(6))));
-        assert_eq!(in_flight.pop_response(), Some(Ok(Some(id(6)))));
-    }
-
-    #[test]
-    fn rejection_is_not_withheld() {
-        let mut in_flight = InFlightAppends::default();
-        in_flight.on_sent(100);
-        in_flight.on_sent(0);
-        in_flight.on_sent(0);
-        in_flight.on_response(Ok(Some(id(5))));
-        let rejection = Err(StreamAppendError::Conflict(id(5)));
-        in_flight.on_response(rejection.clone());
-        assert_eq!(in_flight.pop_response(), Some(Ok(Some(id(5)))));
-        assert_eq!(in_flight.pop_response(), Some(rejection));
     }
 }

@@ -63,6 +63,8 @@ pub(crate) struct Progress {
     shard: ShardId,
     pub(crate) role: watch::Sender<Role>,
     leadership: Mutex<Leadership>,
+    /// The shard's voters; empty while they are being changed.
+    voters: Mutex<Vec<ReplicaId>>,
     pub(crate) election: Election,
     /// Whether this replica has stopped taking part in Raft because its disk is stalled; see
     /// [`crate::stall`].
@@ -132,6 +134,7 @@ impl Progress {
             shard,
             role: watch::channel(role).0,
             leadership: Mutex::default(),
+            voters: Mutex::default(),
             election: Election::default(),
             withdrawn: AtomicBool::new(false),
             rejecting: AtomicBool::new(false),
@@ -199,6 +202,10 @@ impl Progress {
         }
         *leadership = Leadership { leader, term, leads, ..*leadership };
         self.publish(&leadership);
+    }
+
+    pub(crate) fn voters(&self) -> MutexGuard<'_, Vec<ReplicaId>> {
+        self.voters.lock().expect("nothing panics under this lock")
     }
 
     /// Returns when this replica learned of its current term.

@@ -1,0 +1,89 @@
+//! Batches the work of a follower that no write is waiting for.
+//!
+//! A small entry costs a follower a request, a sync and an apply, whatever its size. Two rules
+//! share these among several entries:
+//!
+//! - A follower whose response came after a quorum's is a *spare*. It gets at most one request per
+//!   `raft.replication_gather_ms`, until the quorum needs one of its responses again.
+//! - A follower applies entries when it learns that they are committed, so the commit index is
+//!   withheld from requests until it covers enough of them.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The commit index is sent once this many entries, or bytes of entries, were sent without it.
+/// Larger batches would delay the follower's next append while it applies them.
+const UNANNOUNCED_ENTRIES_MAX: usize = 16;
+const UNANNOUNCED_BYTES_MAX: usize = 32 << 10;
+
+/// Decides when one replication stream sends entries and the commit index.
+pub(super) struct Pacing {
+    replication_linger: Duration,
+    commit_linger: Duration,
+    is_spare: bool,
+    /// Whether the last request left entries unsent. A follower that catches up is not delayed.
+    has_backlog: bool,
+    sent_at: Instant,
+    announced_at: Instant,
+    unannounced_entries: usize,
+    unannounced_bytes: usize,
+}
+
+/// The facts about a request that determine its pacing.
+#[derive(Clone, Copy)]
+pub(super) struct Sent {
+    pub(super) entries: usize,
+    pub(super) bytes: usize,
+    /// Whether its last entry is not committed yet. The commit index will then change again, and
+    /// cause another request.
+    pub(super) is_uncommitted: bool,
+    pub(super) has_backlog: bool,
+}
+
+impl Pacing {
+    pub(super) fn new(replication_linger: Duration, commit_linger: Duration, now: Instant) -> Self {
+        Self {
+            replication_linger,
+            commit_linger,
+            is_spare: false,
+            has_backlog: false,
+            sent_at: now,
+            announced_at: now,
+            unannounced_entries: 0,
+            unannounced_bytes: 0,
+        }
+    }
+
+    /// Returns the time before which no entries are sent, if there is one.
+    pub(super) fn entries_due(&self) -> Option<Instant> {
+        (self.is_spare && !self.has_backlog).then(|| self.sent_at + self.replication_linger)
+    }
+
+    /// Returns the time from which the commit index is sent even without entries.
+    pub(super) fn commit_due(&self) -> Instant {
+        self.sent_at + self.commit_linger
+    }
+
+    pub(super) fn set_spare(&mut self, is_spare: bool) {
+        self.is_spare = is_spare;
+    }
+
+    /// Records a request, and returns whether it carries the commit index.
+    pub(super) fn on_sent(&mut self, sent: Sent, now: Instant) -> bool {
+        (self.sent_at, self.has_backlog) = (now, sent.has_backlog);
+        self.unannounced_entries += sent.entries;
+        self.unannounced_bytes += sent.bytes;
+        let withholds = sent.is_uncommitted
+            && now < self.announced_at + self.commit_linger
+            && self.unannounced_entries < UNANNOUNCED_ENTRIES_MAX
+            && self.unannounced_bytes < UNANNOUNCED_BYTES_MAX;
+        if !withholds {
+            (self.announced_at, self.unannounced_entries, self.unannounced_bytes) = (now, 0, 0);
+        }
+        !withholds
+    }
+}
+
+#[cfg(test)]
+mod tests;

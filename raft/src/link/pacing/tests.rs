@@ -1,0 +1,84 @@
+use kontiki_storage::id::{NodeId, ReplicaId};
+
+use super::*;
+use crate::Options;
+use crate::reversion::Followers;
+use crate::tests::cluster::Cluster;
+use crate::types::{Vote, log_id};
+
+const MS: Duration = Duration::from_millis(1);
+const SMALL: Sent = Sent { entries: 1, bytes: 100, is_uncommitted: true, has_backlog: false };
+
+#[test]
+fn only_a_spare_without_a_backlog_waits() {
+    let now = Instant::now();
+    let mut pacing = Pacing::new(MS * 3, MS * 20, now);
+    assert_eq!(pacing.entries_due(), None);
+    pacing.set_spare(true);
+    pacing.on_sent(SMALL, now + MS);
+    assert_eq!(pacing.entries_due(), Some(now + MS * 4));
+    pacing.on_sent(Sent { has_backlog: true, ..SMALL }, now + MS);
+    assert_eq!(pacing.entries_due(), None);
+}
+
+#[test]
+fn the_commit_index_is_withheld_within_limits_of_entries_bytes_and_time() {
+    let now = Instant::now();
+    let mut pacing = Pacing::new(MS * 3, MS * 20, now);
+    let announced: Vec<usize> = (1..=40).filter(|_| pacing.on_sent(SMALL, now)).collect();
+    assert_eq!(announced, [16, 32]);
+    assert!(pacing.on_sent(Sent { bytes: 32 << 10, ..SMALL }, now));
+    assert!(pacing.on_sent(Sent { is_uncommitted: false, ..SMALL }, now), "no request follows");
+    assert!(!pacing.on_sent(SMALL, now + MS * 19));
+    assert!(pacing.on_sent(SMALL, now + MS * 20));
+    assert!(Pacing::new(Duration::ZERO, Duration::ZERO, now).on_sent(SMALL, now));
+}
+
+#[test]
+fn a_quorum_counts_only_the_other_voters_of_this_term() {
+    let [own, second, third, learner] = [1, 2, 3, 4].map(|id| ReplicaId::new(NodeId(id), 1));
+    let (followers, vote, entry) = (Followers::default(), Vote::new(2, own.0), log_id(2, 7));
+    let acks = [second, third, learner].map(|follower| followers.get(follower));
+    let is_spare = |voters: &[ReplicaId]| followers.has_quorum_without(second, voters, vote, entry);
+    acks[0].record(vote, Some(entry));
+    acks[1].record(Vote::new(1, own.0), Some(entry));
+    acks[2].record(vote, Some(entry));
+    assert!(!is_spare(&[own, second, third]));
+    acks[1].record(vote, Some(entry));
+    assert!(is_spare(&[own, second, third]));
+    assert!(!is_spare(&[own, second]) && !is_spare(&[second, third]) && !is_spare(&[]));
+}
+
+/// One write at a time costs one entry, and one request and sync on one follower. All else depends
+/// on the elapsed time, and not on the number of writes.
+#[tokio::test]
+async fn a_write_costs_one_entry_one_request_and_two_syncs() {
+    const WRITES: u64 = 300;
+    let options = Options {
+        replication_gather_ms: 100,
+        commit_gather_ms: 100,
+        log_keep_ms: 600_000,
+        ..Cluster::options()
+    };
+    let mut cluster = Cluster::new(options).await;
+    cluster.store(0..10, 100).await;
+    let counts = || {
+        let syncs: u64 = cluster.nodes.iter().map(|it| it.0.staging.engine.stats().syncs).sum();
+        let requests = cluster.nodes[0].0.metrics.append_requests.get();
+        (cluster.shard(0).0.log.bounds().1, requests, syncs)
+    };
+    let (started, before) = (Instant::now(), counts());
+    cluster.store(10..10 + WRITES, 100).await;
+    let after = counts();
+    let periodic = 5 * (started.elapsed().as_millis() as u64 / 100 + 2);
+    assert_eq!(after.0 - before.0, WRITES);
+    assert!((WRITES..WRITES + periodic).contains(&(after.1 - before.1)), "{before:?} {after:?}");
+    assert!(after.2 - before.2 < 2 * WRITES + periodic, "{before:?} {after:?}");
+    for follower in [1, 2] {
+        cluster.wait_equal(follower, 0).await;
+    }
+    // Whichever follower remains completes the quorum.
+    cluster.crash(1).await;
+    cluster.store(400..420, 100).await;
+    cluster.wait_equal(2, 0).await;
+}
