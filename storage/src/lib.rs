@@ -22,6 +22,7 @@ pub mod payload;
 mod pins;
 pub mod range;
 pub mod row;
+pub mod space;
 
 pub use accounting::Accounting;
 pub use batch::WriteBatch;

@@ -453,6 +453,10 @@ impl Engine for RocksEngine {
     }
 
     fn maintain_reserve(&self) -> u64 {
+        // A sync in progress closes the file itself if it is obsolete.
+        if let Ok(mut wal) = self.store.wal.try_lock() {
+            wal.release_file();
+        }
         let Ok(free) = self.store.reserve.maintain() else { return u64::MAX };
         self.store.adapt_to_free_space(free);
         free

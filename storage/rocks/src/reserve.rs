@@ -11,6 +11,7 @@ use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
 
 use kontiki_storage::Error;
+use kontiki_storage::space::{DiskSpace, SpaceCache};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
@@ -32,9 +33,9 @@ const WRITE_DIVISOR: u64 = 8;
 #[derive(Debug)]
 pub struct Reserve {
     dir: PathBuf,
-    /// The directory, kept open because every write checks its free space, which is faster through
-    /// a handle than by path.
+    /// The directory, kept open because its free space is checked often.
     opened: Option<File>,
+    recent: SpaceCache,
     bytes: u64,
 }
 
@@ -42,15 +43,23 @@ impl Reserve {
     /// Prepares to reserve `bytes` of emergency disk space in the existing directory `dir`. The
     /// file is not allocated yet.
     pub fn new(dir: &Path, bytes: u64) -> Self {
-        Self { dir: dir.to_owned(), opened: File::open(dir).ok(), bytes }
+        Self {
+            dir: dir.to_owned(),
+            opened: File::open(dir).ok(),
+            recent: SpaceCache::default(),
+            bytes,
+        }
     }
 
     /// Returns the free disk space in bytes, not counting the reserve.
     pub fn free(&self) -> Result<u64, Error> {
-        let stat = (self.opened.as_ref())
-            .map_or_else(|| rustix::fs::statvfs(&self.dir), rustix::fs::fstatvfs)
-            .map_err(|e| Error::io(format!("statvfs of {}", self.dir.display()), e.into()))?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        Ok(self.space()?.free)
+    }
+
+    fn space(&self) -> Result<DiskSpace, Error> {
+        (self.opened.as_ref())
+            .map_or_else(|| DiskSpace::of(&File::open(&self.dir)?), DiskSpace::of)
+            .map_err(|e| Error::io(format!("statvfs of {}", self.dir.display()), e))
     }
 
     fn path(&self) -> PathBuf {
@@ -85,7 +94,8 @@ impl Reserve {
 
     /// Whether there is space for a write of this size.
     pub fn has_space(&self, bytes: u64) -> Result<bool, Error> {
-        Ok(self.free()? >= (self.bytes / WRITE_DIVISOR).saturating_add(bytes))
+        Ok(self.recent.get(|| self.space())?.free
+            >= (self.bytes / WRITE_DIVISOR).saturating_add(bytes))
     }
 
     /// Resizes the reserve file. A failure is only logged: the reserve matters only on a full disk.

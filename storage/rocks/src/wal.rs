@@ -31,6 +31,8 @@ pub struct Wal {
     /// The WAL position up to which writes are durable, in the WAL itself or as a copy in the
     /// journal file.
     durable: Option<WalEnd>,
+    /// The WAL file of `durable`, until it is [released](Self::release_file).
+    file: Option<File>,
 }
 
 /// The end position of the WAL at some point in time.
@@ -53,7 +55,14 @@ impl Wal {
             let _ = journal::remove(dir);
             None
         });
-        Self { dir: dir.to_owned(), journal, journal_is_listed: false, inventory, durable: None }
+        Self {
+            dir: dir.to_owned(),
+            journal,
+            journal_is_listed: false,
+            inventory,
+            durable: None,
+            file: None,
+        }
     }
 
     /// Makes all completed writes durable.
@@ -69,7 +78,7 @@ impl Wal {
         }
         flush(false)?;
         let before = self.durable.take();
-        let now = current_file(&self.dir, db, before);
+        let now = current_file(&self.dir, db, before, self.file.take());
         let added = before.zip(now.as_ref()).and_then(|(before, (log, end))| {
             let length = usize::try_from(end.since(before)?).ok()?;
             // Copy the new WAL bytes to the journal only if they fit. If there are none, RocksDB
@@ -85,15 +94,20 @@ impl Wal {
             flush(true)?;
             journal.rewind();
         }
-        self.durable = now.map(|(_, end)| end);
+        (self.file, self.durable) = now.unzip();
         Ok(())
+    }
+
+    /// Closes the WAL file, which would otherwise keep its disk space after RocksDB deletes it.
+    pub fn release_file(&mut self) {
+        self.file = None;
     }
 
     /// Syncs the WAL, and overwrites its copies in the journal. Returns the bytes written.
     pub fn erase_journal(&mut self, db: &DB) -> Result<u64, Error> {
         let Some(journal) = &mut self.journal else { return Ok(0) };
         db.flush_wal(true).map_err(|e| convert("sync", &e))?;
-        self.durable = None;
+        (self.file, self.durable) = (None, None);
         let failed =
             |e| Error::io(format!("erasing {}", self.dir.join(journal::FILE).display()), e);
         Ok(journal.erase().map_err(failed)? as u64)
@@ -134,17 +148,21 @@ fn write_behind(log: &File, from: u64, length: u64) {
     }
 }
 
-/// Opens the current WAL file and returns it with its end position. It is reopened each time,
-/// because an open handle would keep a deleted file's disk space in use.
-fn current_file(dir: &Path, db: &DB, before: Option<WalEnd>) -> Option<(File, WalEnd)> {
+/// Returns the current WAL file and its end position. `opened` is the file of `before`.
+fn current_file(
+    dir: &Path,
+    db: &DB,
+    before: Option<WalEnd>,
+    opened: Option<File>,
+) -> Option<(File, WalEnd)> {
     // Read `version` before choosing the file, so that the next sync notices if RocksDB starts a
     // new file in between.
     let version = version(db)?;
-    let file = match before {
-        Some(before) if before.version == version => before.position.file,
-        _ => files(dir).map(|(number, _)| number).max()?,
+    let (file, opened) = match before {
+        Some(before) if before.version == version => (before.position.file, opened),
+        _ => (files(dir).map(|(number, _)| number).max()?, None),
     };
-    let mut log = File::open(journal::log_path(dir, file)).ok()?;
+    let mut log = opened.or_else(|| File::open(journal::log_path(dir, file)).ok())?;
     let offset = log.seek(SeekFrom::End(0)).ok()?;
     Some((log, WalEnd { position: Position { file, offset }, version }))
 }

@@ -11,6 +11,7 @@ use super::format;
 use super::positional_io;
 use crate::error::{Error, UNREADABLE_ERRNOS};
 use crate::id::SegmentId;
+use crate::space::{DiskSpace, SpaceCache};
 
 const EXTENSION: &str = "segment";
 
@@ -24,6 +25,7 @@ pub struct Directory {
     file: File,
     /// Minimum free disk space in bytes.
     free_bytes_min: u64,
+    recent: SpaceCache,
 }
 
 /// Whether the error means that the disk is full or the quota is exhausted.
@@ -46,7 +48,7 @@ impl Directory {
             let text = format!("locking {} (is another node using it?)", path.display());
             Error::io(text, e.into())
         })?;
-        Ok(Self { path: path.to_owned(), file, free_bytes_min })
+        Ok(Self { path: path.to_owned(), file, free_bytes_min, recent: SpaceCache::default() })
     }
 
     /// Returns the path of a segment's file.
@@ -122,17 +124,17 @@ impl Directory {
 
     /// Returns the free disk space in bytes.
     pub fn free(&self) -> Result<u64, Error> {
-        self.space().map(|(free, _)| free)
+        self.measure().map(|space| space.free)
     }
 
-    /// Returns the free and the total usable disk space in bytes.
+    /// Returns the free and the total usable disk space in bytes, as of a moment ago.
     pub fn space(&self) -> Result<(u64, u64), Error> {
-        let stat = rustix::fs::fstatvfs(&self.file)
-            .map_err(|e| Error::io(format!("statvfs of {}", self.path.display()), e.into()))?;
-        // Exclude the blocks reserved for root, so that a full disk shows as 100% used.
-        let total = stat.f_blocks.saturating_sub(stat.f_bfree.saturating_sub(stat.f_bavail));
-        let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-        Ok((bytes(stat.f_bavail), bytes(total)))
+        self.recent.get(|| self.measure()).map(|space| (space.free, space.total))
+    }
+
+    fn measure(&self) -> Result<DiskSpace, Error> {
+        DiskSpace::of(&self.file)
+            .map_err(|e| Error::io(format!("statvfs of {}", self.path.display()), e))
     }
 
     /// Returns the free bytes above the configured minimum.
