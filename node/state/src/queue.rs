@@ -18,7 +18,7 @@
 //! | scheduled, or now due and without a priority | message, due | - |
 //! | available out of offset order (priority) | message, ready | - |
 //! | head of a FIFO group, skipped by the cursor before it was due | message, group, ready | - |
-//! | leased (perhaps pinned), or awaiting redelivery | delivery | yes |
+//! | leased (perhaps pinned), or awaiting redelivery | delivery page | yes |
 //! | in transit to another queue | message, outbox | - |
 //! | parked: the target queue does not accept it | message, parked (one per target) | - |
 //! | settled ahead of the cursor | message | - |
@@ -61,6 +61,7 @@ mod hooks;
 mod lease;
 mod machine;
 mod message;
+mod pages;
 mod pending;
 mod prefetch;
 pub mod read;

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! 32 queue        []                                counters and positions
-//! 33 held         [offset u64]                      leased, or awaiting redelivery
+//! 33 held         [offset u64]                      up to 16 messages: leased, or to be redelivered
 //! 34 mark         [offset u64]                      per-message state of an unleased message
 //! 35 due          [time u64][offset u64]            scheduled for this time; copy of its mark
 //! 36 expiry       [time u64][offset u64]            expires at this time
@@ -94,7 +94,7 @@ pub fn queues(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, QUEUE, 0))
 }
 
-/// Key of a message that is leased or awaiting redelivery.
+/// Key of a message that is leased or awaiting redelivery, or of the page that begins with it.
 #[must_use]
 pub fn delivery(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, HELD, queue, offset.0)

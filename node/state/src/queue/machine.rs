@@ -15,6 +15,7 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 use super::bounds::ScanBounds;
 use super::consumers::{ConsumerRow, ConsumerTable};
 use super::delivery::{DeliveryRow, DeliveryState, Turn};
+use super::pages;
 use super::pending::BatchIndex;
 use super::redrive::RedriveTask;
 use super::state::QueueState;
@@ -51,6 +52,10 @@ pub(crate) struct PendingRows(pub(super) BatchIndex);
 pub(super) struct Queue {
     pub state: QueueState,
     pub deliveries: BTreeMap<Offset, DeliveryRow>,
+    /// The in-flight messages that have a row of their own, instead of being stored in a page.
+    pub unpaged: BTreeSet<Offset>,
+    /// The first offsets of the pages that the current command has changed, with repetitions.
+    pub changed_pages: Vec<Offset>,
     /// For each in-flight message, the time of its next lease expiry, redelivery or expiry.
     pub deadlines: BTreeSet<(i64, Offset)>,
     /// Messages that can be redelivered now, ordered by priority.
@@ -151,7 +156,7 @@ impl Queue {
         delivery: DeliveryRow,
     ) {
         self.index(offset, delivery);
-        ctx.put(keys::delivery(ctx.space, ctx.id, offset), delivery.encode());
+        self.store_delivery(ctx, offset);
     }
 
     fn index(&mut self, offset: Offset, delivery: DeliveryRow) {
@@ -248,6 +253,7 @@ impl Queue {
     }
 
     pub(super) fn put(&mut self, ctx: &mut QueueContext<'_>) {
+        self.flush_pages(ctx);
         self.state.delayed = self.delayed.len() as u64;
         let state = &self.state;
         assert_eq!(
@@ -298,7 +304,12 @@ impl Queues {
             let offset = keys::offset_of(row_key).ok_or_else(short)?;
             let queue = queues.get_mut(&id).ok_or_else(short)?;
             let due_ms = queue.state.due_ms;
-            queue.index(offset, DeliveryRow::decode(space.shard, value)?);
+            for (at, delivery) in pages::decode(space.shard, offset, value)? {
+                queue.index(at, delivery);
+            }
+            if !pages::is_page(value) {
+                queue.unpaged.insert(offset);
+            }
             queue.state.due_ms = due_ms;
             Ok(())
         })?;
@@ -340,7 +351,7 @@ impl Queues {
         if keys::queues(space).contains(row_key) {
             QueueState::decode(shard, value).map(drop)
         } else if keys::all_deliveries(space).contains(row_key) {
-            DeliveryRow::decode(shard, value).map(drop)
+            pages::decode(shard, Offset(0), value).map(drop)
         } else if keys::all_redrives(space).contains(row_key) {
             RedriveTask::decode(shard, value).map(drop)
         } else if keys::all_consumers(space).contains(row_key) {

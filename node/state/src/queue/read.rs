@@ -9,6 +9,7 @@ use kontiki_storage::{Error, Family, View};
 use super::consumers::ConsumerRow;
 use super::message::{Location, MessageRow};
 pub use super::message::{OutboxRow, ParkedRow};
+use super::pages;
 use super::redrive::RedriveTask;
 use super::state::QueueState;
 use crate::partition::decode_batch;
@@ -188,10 +189,7 @@ pub fn lease(
     offset: Offset,
     now_ms: i64,
 ) -> Result<Option<u64>, Error> {
-    let Some(row) = view.get(Family::State, &keys::delivery(space, queue, offset))? else {
-        return Ok(None);
-    };
-    let delivery = super::delivery::DeliveryRow::decode(space.shard, &row)?;
+    let Some(delivery) = pages::read(view, space, queue, offset)? else { return Ok(None) };
     match delivery.state {
         super::DeliveryState::Leased { lease, until_ms } => {
             Ok((!delivery.is_pinned || now_ms < until_ms).then_some(lease))
@@ -224,8 +222,7 @@ pub fn message_state(
     state: &QueueState,
     offset: Offset,
 ) -> Result<Option<(MessageState, super::Message)>, Error> {
-    if let Some(row) = view.get(Family::State, &keys::delivery(space, queue, offset))? {
-        let delivery = super::delivery::DeliveryRow::decode(space.shard, &row)?;
+    if let Some(delivery) = pages::read(view, space, queue, offset)? {
         let message_state = match delivery.state {
             super::DeliveryState::Leased { until_ms, .. } => MessageState::Leased(until_ms),
             super::DeliveryState::Returned { due_ms: None } => MessageState::Available,

@@ -428,7 +428,7 @@ fn take_returned(queue: &mut Queue, ctx: &mut QueueContext<'_>, offset: Offset) 
             panic!("message {offset} is leased but indexed for redelivery")
         }
     }
-    ctx.delete(keys::delivery(ctx.space, ctx.id, offset));
+    queue.store_delivery(ctx, offset);
     Detached { offset, message: delivery.message, base: Some(delivery.base) }
 }
 

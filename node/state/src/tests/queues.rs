@@ -17,6 +17,7 @@ mod generators;
 mod limits;
 mod model;
 mod overflow;
+mod pages;
 mod parking;
 mod pinning;
 mod purges;

@@ -167,7 +167,7 @@ impl QueueUpdate<'_> {
             }
             DeliveryState::Returned { .. } => self.queue.state.returned -= 1,
         }
-        self.ctx.delete(keys::delivery(self.ctx.space, self.ctx.id, offset));
+        self.queue.store_delivery(&mut self.ctx, offset);
         Ok(next)
     }
 
