@@ -23,7 +23,7 @@ const PURGE_BATCH_MAX: u32 = 4_096;
 /// The time within which a gateway delivers or returns the messages that it has read ahead.
 const READ_AHEAD_WAIT: Duration = Duration::from_millis(300);
 /// A queue with fewer available messages than this has not been read ahead from recently.
-const READ_AHEAD_BACKLOG_MIN: u64 = 100;
+const READ_AHEAD_BACKLOG_MIN: u64 = 32;
 
 /// A request to create a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -55,7 +55,7 @@ pub struct Receive {
     /// turn between receives, and lower priorities get only messages that exceed its credit.
     pub credit: Option<u32>,
     /// The number of messages beyond `max` that the caller can buffer for a few milliseconds. They
-    /// are leased only from a deep backlog, and if [`QueueSettings::allows_read_ahead`].
+    /// are leased only from a backlog, and if [`QueueSettings::allows_read_ahead`].
     ///
     /// [`QueueSettings::allows_read_ahead`]: crate::QueueSettings::allows_read_ahead
     pub read_ahead: u32,

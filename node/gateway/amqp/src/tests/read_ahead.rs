@@ -84,6 +84,15 @@ async fn a_purge_on_another_connection_removes_the_buffer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_single_consumer_reads_ahead_from_a_small_backlog() {
+    let node = TestNode::start().await;
+    let (mut worker, mut observer) = start(&node, 190, &[]).await;
+    let (number, _) = work_until_ahead(&mut worker, &mut observer, 190).await;
+    send!(observer, Queue, queue::Purge, queue = "r".into());
+    assert_eq!(recv!(observer, Queue, queue::PurgeOk).message_count, 189 - number);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_requeued_message_precedes_the_buffer() {
     let node = TestNode::start().await;
     let (mut worker, mut observer) = start(&node, 1_000, &[]).await;
@@ -100,7 +109,7 @@ async fn nothing_is_read_ahead_from_a_short_limited_or_ordered_queue() {
     let (limited, prioritized) = ([("x-max-length", 5_000.into())], [("x-max-priority", 5.into())]);
     let single = [("x-single-active-consumer", AMQPValue::Boolean(true))];
     for (backlog, arguments) in
-        [(500, &[][..]), (1_000, &limited), (1_000, &prioritized), (1_000, &single)]
+        [(160, &[][..]), (1_000, &limited), (1_000, &prioritized), (1_000, &single)]
     {
         let node = TestNode::start().await;
         let (mut worker, mut observer) = start(&node, backlog, arguments).await;

@@ -9,9 +9,11 @@ use crate::limits::MESSAGES_MAX;
 
 /// Maximum number of messages that one command leases.
 const LEASES_PER_COMMAND: u32 = 4_096;
-/// Number of available messages that are never read ahead, so that a consumer with credit does not
-/// wait for messages that are buffered for another one.
-const BACKLOG_MIN: u64 = 500;
+/// Number of available messages per consumer that are never read ahead, so that a consumer with
+/// credit does not wait for messages that are buffered for another one.
+const RESERVE_PER_CONSUMER: u64 = 64;
+/// The limit of that reserve for all consumers together. Used if their number is unknown.
+const RESERVE_MAX: u64 = 500;
 
 impl Dispatcher {
     /// Returns how many messages beyond its credit each waiting consumer may get.
@@ -21,7 +23,12 @@ impl Dispatcher {
             return 0;
         }
         let counts = snapshot.state.counts();
-        let backlog = counts.available.saturating_sub(BACKLOG_MIN);
+        let consumers = snapshot.state.consumers;
+        let reserve = match consumers.count {
+            count @ 1.. if consumers.is_stored => RESERVE_PER_CONSUMER * u64::from(count),
+            _ => RESERVE_MAX,
+        };
+        let backlog = counts.available.saturating_sub(reserve.min(RESERVE_MAX));
         let leases = (u64::from(settings.in_flight_max) / 2).saturating_sub(counts.leased);
         let share = backlog.min(leases) / self.waiting.len().max(1) as u64;
         u32::try_from(share).unwrap_or(u32::MAX)
