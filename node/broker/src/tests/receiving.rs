@@ -303,3 +303,51 @@ async fn a_canceled_receive_leases_no_later_message() {
     node.send_q(vec![sized(1)]).await;
     assert_eq!((node.commands(), node.available_q().await), (before + 1, 1));
 }
+
+/// Sends 40 batches of 500 messages at full speed, while a consumer receives and acknowledges 200
+/// at a time and then works for `work`. Returns the largest backlog, and the duration of the sends.
+async fn overload(work: Duration) -> (u64, Duration) {
+    let node = node().await;
+    node.create_q(&[]).await;
+    node.send_q(vec![sized(1); 4_000]).await;
+    let consume_once = async || {
+        let messages = node.receive_q(200, 5_000).await.expect("received");
+        let action = Action::Acknowledge;
+        let settle = |message: Message| Settle { receipt: message.receipt, action, cause: None };
+        let settlements = messages.into_iter().map(settle).collect();
+        node.session.settle("q", settlements).await.expect("settled");
+        if !work.is_zero() {
+            tokio::time::sleep(work).await;
+        }
+    };
+    for _ in 0..15 {
+        consume_once().await;
+    }
+    let consume = async {
+        loop {
+            consume_once().await;
+        }
+    };
+    let send = async {
+        let (started, mut largest) = (tokio::time::Instant::now(), 0_u64);
+        for _ in 0..40 {
+            node.send_q(vec![sized(1); 500]).await;
+            largest = largest.max(node.available_q().await);
+        }
+        (largest, started.elapsed())
+    };
+    tokio::select! {
+        biased;
+        () = consume => unreachable!("the consumer never stops"),
+        result = send => result,
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_yield_to_a_waiting_consumer_but_not_to_a_slow_one() {
+    let (backlog, _) = overload(Duration::ZERO).await;
+    assert!(backlog <= 2_500, "a backlog of {backlog}");
+    let (backlog, elapsed) = overload(Duration::from_millis(5)).await;
+    assert_eq!(elapsed, Duration::ZERO);
+    assert!(backlog >= 20_000, "a backlog of {backlog}");
+}

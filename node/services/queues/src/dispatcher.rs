@@ -39,9 +39,10 @@ use self::rotation::{Rotation, interleave};
 use self::sweep::SweepSchedule;
 use crate::consumers::{ConsumerTracker, DeliveryPlan};
 use crate::leased::LeaseGuard;
+use crate::pacing::Pace;
 use crate::prepared::PreparedSlot;
 use crate::state::Queues;
-use crate::waiter::ReceiveWaiter;
+use crate::waiter::{DispatcherHandle, ReceiveWaiter};
 
 /// Capacity of the channel that carries receive requests to the task that serves them for one
 /// queue.
@@ -69,7 +70,7 @@ impl Queues {
         let mut dispatchers = self.dispatchers.0.lock().expect("nothing panics under this lock");
         let dispatcher =
             dispatchers.entry(queue).or_insert_with(|| self.spawn_dispatcher(replica, queue));
-        match dispatcher.try_send(waiter) {
+        match dispatcher.waiters.try_send(waiter) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(_)) => {
                 let retry_ms = self.node.options.fetch.retry_after_ms;
@@ -79,6 +80,7 @@ impl Queues {
             Err(mpsc::error::TrySendError::Closed(waiter)) => {
                 *dispatcher = self.spawn_dispatcher(replica, queue);
                 dispatcher
+                    .waiters
                     .try_send(waiter)
                     .map_err(|_| Error::internal("queue dispatcher exited immediately"))
             }
@@ -90,11 +92,8 @@ impl Queues {
         self.dispatchers.0.lock().expect("nothing panics under this lock").contains_key(&queue)
     }
 
-    fn spawn_dispatcher(
-        self: &Arc<Self>,
-        replica: &Shard,
-        queue: PartitionId,
-    ) -> mpsc::Sender<ReceiveWaiter> {
+    fn spawn_dispatcher(self: &Arc<Self>, replica: &Shard, queue: PartitionId) -> DispatcherHandle {
+        let pace = Pace::new();
         let (sender, waiters) = mpsc::channel(QUEUED_MAX);
         let term = replica.role().term;
         let dispatcher = Dispatcher {
@@ -115,11 +114,12 @@ impl Queues {
             credits: Credits::default(),
             consumers: self.consumers.get_or_create(queue, replica.id(), term),
             slot: self.prepared.open(queue),
+            pace: Arc::clone(&pace),
             term,
             opened: Instant::now(),
         };
         tokio::spawn(dispatcher.run());
-        sender
+        DispatcherHandle { waiters: sender, pace }
     }
 }
 
@@ -151,6 +151,7 @@ struct Dispatcher {
     /// While the queue is empty, holds a ready-made lease command. It is proposed together with the
     /// next command that makes messages available.
     slot: PreparedSlot,
+    pace: Arc<Pace>,
     term: u64,
     opened: Instant,
 }
@@ -438,6 +439,7 @@ impl Dispatcher {
         let command = self.command(&mut order);
         let batched = self.take_batched(&order);
         self.slot.clear_missed();
+        self.pace.start_lease();
         let outcome = self.replica.submit(command, Vec::new()).await;
         self.finish_acquire(batched, outcome, snapshot.state);
     }
@@ -460,6 +462,8 @@ impl Dispatcher {
             };
             Ok(granted)
         });
+        let leased = granted.iter().flatten().map(Vec::len).sum();
+        self.pace.finish_lease(leased, before.counts().available);
         match granted {
             Ok(granted) => self.distribute(batched, granted, before),
             Err(error) => {

@@ -13,6 +13,7 @@
 //! | `leased` | releases leases that a receive did not deliver |
 //! | `admin`, `info`, `list`, `lookup` | create, alter, describe, purge, list and find queues |
 //! | `waiter`, `dispatcher`, `prepared` | coalesce a queue's receives into shared commands |
+//! | `pacing` | gives deliveries priority over sends |
 //! | `consumers`, `cleanup` | attach and detach consumers, and delete unused queues |
 //! | `timers`, `ticks` | schedule and run time-based work |
 //! | `outbox`, `transfers` | transfer messages to other queues |
@@ -48,6 +49,7 @@ pub mod messages;
 mod metrics;
 mod origins;
 mod outbox;
+mod pacing;
 mod peek;
 mod pending_calls;
 mod prepared;

@@ -94,6 +94,16 @@ impl<T: BatchItem> CallBuffer<T> {
         taken
     }
 
+    /// Returns the number of buffered messages over all queues.
+    pub(crate) fn messages(&self) -> usize {
+        self.messages
+    }
+
+    /// Whether a buffered request to a queue matches `condition`.
+    pub(crate) fn any(&self, queue: PartitionId, condition: impl Fn(&T) -> bool) -> bool {
+        self.queues.get(&queue).is_some_and(|waiting| waiting.iter().any(condition))
+    }
+
     pub(crate) fn drop_queue(&mut self, queue: PartitionId) {
         let dropped = self.queues.remove(&queue).unwrap_or_default();
         self.messages -= dropped.iter().map(|request| request.size().messages).sum::<usize>();

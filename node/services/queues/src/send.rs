@@ -32,6 +32,7 @@ use crate::messages::message::{
     bytes_of, digest, group_hash,
 };
 use crate::messages::receipt::Ids;
+use crate::pacing::PacedBatch;
 use crate::pending_calls::PendingCalls;
 use crate::state::Queues;
 use crate::writer::{Written, write_each};
@@ -272,7 +273,9 @@ impl BatchedCall for SendCall {
         location: PartitionLocation,
         all: Vec<Self>,
     ) -> BoxFuture<'static, ()> {
-        Box::pin(store_all(queues, location, all))
+        let batch = PacedBatch::of(&all);
+        let store = Box::pin(store_all(Arc::clone(&queues), location, all));
+        Box::pin(queues.store_paced(location, batch, store))
     }
 }
 

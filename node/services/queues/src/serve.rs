@@ -59,6 +59,12 @@ impl Queues {
                 reading.confirm_rejection(Box::pin(receive(self, reading, asked))).await
             }
             QueueRequest::Peek(asked) => Box::pin(peek(reading, asked)).await,
+            QueueRequest::AwaitDeliveries { queue, messages, wait_ms } => {
+                if let Some(pace) = self.pace(queue) {
+                    pace.await_deliveries(messages, Duration::from_millis(wait_ms.into())).await;
+                }
+                Ok(Response::Recorded.into())
+            }
             QueueRequest::Counts(ids) => counts(self, reading, &ids).await,
             QueueRequest::Redrives(queue) => redrives(reading, queue).await,
             QueueRequest::Consumer(event) => {
@@ -95,6 +101,15 @@ pub enum QueueRequest {
     Receive(Receive),
     /// Return messages without leasing them.
     Peek(Peek),
+    /// Respond when a node that is storing a batch may propose its next one.
+    AwaitDeliveries {
+        /// The queue.
+        queue: PartitionId,
+        /// The number of messages in the batch.
+        messages: u32,
+        /// The longest delay of the response.
+        wait_ms: u32,
+    },
     /// Return the message counts of these queues.
     Counts(Vec<u64>),
     /// List a queue's redrives.

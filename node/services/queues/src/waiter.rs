@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::leased::LeaseGuard;
+use crate::pacing::Pace;
 
 /// A pending receive.
 pub(crate) struct ReceiveWaiter {
@@ -59,6 +60,13 @@ pub(crate) struct Turn {
     pub(crate) is_slow: bool,
 }
 
-/// For each queue, the channel to the task that serves its pending receive requests.
+/// The channel to the task that serves a queue's receive requests, and that task's progress.
+#[derive(Debug)]
+pub(crate) struct DispatcherHandle {
+    pub(crate) waiters: mpsc::Sender<ReceiveWaiter>,
+    pub(crate) pace: Arc<Pace>,
+}
+
+/// For each queue, the handle of the task that serves its pending receive requests.
 #[derive(Debug, Default)]
-pub(crate) struct Dispatchers(pub(crate) Mutex<HashMap<PartitionId, mpsc::Sender<ReceiveWaiter>>>);
+pub(crate) struct Dispatchers(pub(crate) Mutex<HashMap<PartitionId, DispatcherHandle>>);

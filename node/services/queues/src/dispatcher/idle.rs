@@ -59,6 +59,7 @@ impl Dispatcher {
                 return;
             }
         }
+        self.pace.idle();
         let first = self.schedule.first_deadline();
         let until = first.map_or(recheck_at, |first| first.min(recheck_at));
         let event = if self.has_backlog() {
@@ -86,10 +87,12 @@ impl Dispatcher {
             self.empty_at = None;
         }
         if let Some(pending) = submitted {
+            self.pace.start_lease();
             match pending.await {
                 Err(error) if error != ProposeError::Unknown => {
                     // The lease command was not applied, so put its receive requests back in the
                     // waiting list. If the error persists, the next attempt reports it.
+                    self.pace.finish_lease(0, 0);
                     self.requeue(batched);
                     self.empty_at = None;
                 }

@@ -1,0 +1,271 @@
+//! Gives a queue's deliveries priority over its sends. Sends are only delayed, and only briefly.
+//!
+//! - While consumers work through a backlog and mostly wait for the broker, a node that has stored
+//!   a large batch proposes its next one after they have leased somewhat more than that.
+//! - While the queue is empty, a send on the leader waits until a consumer that was just served has
+//!   asked again. The send and its lease then share one log entry (see `prepared`).
+//!
+//! The state is in the leader's memory, and lasts as long as the queue's dispatcher.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use kontiki_shards::wire::call;
+use kontiki_shards::{PartitionLocation, Routing};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_storage::id::PartitionId;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::calls::SendCall;
+use crate::state::Queues;
+
+/// The longest delay of a send, in milliseconds.
+const DELAY_MS_MAX: u32 = 200;
+/// The longest delay of a send, as a multiple of the duration of a lease command. Consumers that
+/// need longer for a batch are slow, and delay nothing.
+const DELAY_LEASES_MAX: u32 = 8;
+/// The least duration that is assumed for a lease command.
+const LEASE_TIME_MIN: Duration = Duration::from_micros(100);
+/// A batch with fewer messages and fewer bytes than these shows that sends are not queuing up.
+const BATCH_MESSAGES_MIN: usize = 64;
+const BATCH_BYTES_MIN: usize = 256 << 10;
+/// A send with less than this time until its deadline is not delayed.
+const TIME_LEFT_MIN: Duration = Duration::from_secs(1);
+/// How often a delay is checked against the deadlines and limits of the waiting sends.
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The activity of a queue's dispatcher.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// A lease command is in flight.
+    Leasing,
+    /// A lease command has completed, and no consumer has asked again yet.
+    Served,
+    /// Consumers are waiting, but nothing can be leased to them.
+    Idle,
+}
+
+#[derive(Debug)]
+struct State {
+    phase: Phase,
+    since: Instant,
+    /// Moving average of the duration of a lease command.
+    lease_time: Duration,
+    /// Moving average of the time from the end of a lease command to the next receive.
+    gap: Duration,
+    /// Moving average of the messages per lease command.
+    lease_size: u32,
+    /// Whether the last lease command left messages available.
+    has_backlog: bool,
+    /// The number of messages to lease before the delayed sends continue.
+    debt: u32,
+}
+
+impl State {
+    fn lease_time(&self) -> Duration {
+        self.lease_time.max(LEASE_TIME_MIN)
+    }
+
+    fn enter(&mut self, phase: Phase) {
+        let now = Instant::now();
+        let elapsed = now - std::mem::replace(&mut self.since, now);
+        match std::mem::replace(&mut self.phase, phase) {
+            Phase::Leasing => self.lease_time = (self.lease_time * 3 + elapsed) / 4,
+            // Limit the sample, so that a single pause is soon forgotten.
+            Phase::Served => self.gap = (self.gap * 3 + elapsed.min(self.lease_time() * 8)) / 4,
+            Phase::Idle => {}
+        }
+    }
+
+    /// Adds a batch to the debt, and returns how long later sends may wait for it.
+    fn charge(&mut self, messages: u32) -> Duration {
+        // Charge a quarter more than was sent, so that the backlog shrinks.
+        let debt = self.debt.saturating_add(messages).saturating_add(messages.div_ceil(4));
+        let (lease_time, commands) = (self.lease_time(), debt.div_ceil(self.lease_size.max(1)));
+        let limit = lease_time * DELAY_LEASES_MAX;
+        // A consumer that acknowledges before it receives again is away for one commit.
+        let are_waiting = self.has_backlog && self.gap <= lease_time * 2;
+        let can_keep_up = (lease_time + self.gap).saturating_mul(commands) <= limit;
+        self.debt = if are_waiting && can_keep_up { debt } else { 0 };
+        limit
+    }
+
+    /// Returns until when to wait for the debt to be paid, if nothing else happens.
+    fn debt_deadline(&self) -> Option<Instant> {
+        match self.phase {
+            _ if self.debt == 0 => None,
+            Phase::Leasing => Some(self.since + delay_max()),
+            Phase::Served => Some(self.since + self.lease_time() * 2),
+            Phase::Idle => None,
+        }
+    }
+
+    /// Returns until when to wait for the next prepared lease command, if nothing else happens.
+    fn prepared_deadline(&self) -> Option<Instant> {
+        match self.phase {
+            _ if self.has_backlog || self.gap * 2 > self.lease_time => None,
+            Phase::Leasing => Some(self.since + self.lease_time * 2),
+            Phase::Served => Some(self.since + self.lease_time / 2),
+            Phase::Idle => None,
+        }
+    }
+}
+
+fn delay_max() -> Duration {
+    Duration::from_millis(DELAY_MS_MAX.into())
+}
+
+/// The progress of one queue's deliveries. Its dispatcher reports it, and sends wait for it.
+#[derive(Debug)]
+pub(crate) struct Pace {
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+impl Pace {
+    pub(crate) fn new() -> Arc<Self> {
+        let state = State {
+            phase: Phase::Idle,
+            since: Instant::now(),
+            lease_time: Duration::ZERO,
+            // Consumers count as slow until they have asked again promptly a few times.
+            gap: Duration::from_millis(1),
+            lease_size: 0,
+            has_backlog: false,
+            debt: 0,
+        };
+        Arc::new(Self { state: Mutex::new(state), changed: Notify::new() })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("nothing panics under this lock")
+    }
+
+    /// Records that a lease command was submitted.
+    pub(crate) fn start_lease(&self) {
+        self.lock().enter(Phase::Leasing);
+    }
+
+    /// Records that a command has leased `leased` of the `available` messages.
+    pub(crate) fn finish_lease(&self, leased: usize, available: u64) {
+        let leased = u32::try_from(leased).expect("a command leases a bounded number");
+        let mut state = self.lock();
+        state.enter(Phase::Served);
+        state.lease_size = (state.lease_size * 3 + leased).div_ceil(4);
+        state.has_backlog = leased > 0 && available > u64::from(leased);
+        state.debt = if state.has_backlog { state.debt.saturating_sub(leased) } else { 0 };
+        drop(state);
+        self.changed.notify_waiters();
+    }
+
+    /// Records that consumers are waiting for new messages.
+    pub(crate) fn idle(&self) {
+        let mut state = self.lock();
+        state.enter(Phase::Idle);
+        (state.has_backlog, state.debt) = (false, 0);
+        drop(state);
+        self.changed.notify_waiters();
+    }
+
+    /// Waits, for at most `limit`, until the consumers have made up for a batch of `messages`.
+    pub(crate) async fn await_deliveries(&self, messages: u32, limit: Duration) {
+        let limit = self.lock().charge(messages).min(limit);
+        self.wait(limit, State::debt_deadline).await;
+    }
+
+    /// Waits until a lease command is prepared, if that is expected soon.
+    async fn await_prepared(&self) {
+        let limit = self.lock().lease_time * 2;
+        self.wait(limit, State::prepared_deadline).await;
+    }
+
+    async fn wait(&self, limit: Duration, deadline: fn(&State) -> Option<Instant>) {
+        let latest = Instant::now() + limit.min(delay_max());
+        loop {
+            let changed = self.changed.notified();
+            let until = deadline(&self.lock()).map(|until| until.min(latest));
+            let Some(until) = until.filter(|until| *until > Instant::now()) else { return };
+            // A timeout is not an error: the loop checks again.
+            let _ = timeout_at(until, changed).await;
+        }
+    }
+}
+
+/// The properties of a batch of sends that decide whether it, or the next one, is delayed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PacedBatch {
+    messages: usize,
+    bytes: usize,
+    is_exempt: bool,
+}
+
+impl PacedBatch {
+    pub(crate) fn of(calls: &[SendCall]) -> Self {
+        let soon = Instant::now() + TIME_LEFT_MIN;
+        Self {
+            messages: calls.iter().map(|call| call.records.len()).sum(),
+            bytes: calls.iter().map(|call| call.bytes).sum(),
+            is_exempt: calls.iter().any(|call| call.is_stream || call.deadline < soon),
+        }
+    }
+}
+
+impl Queues {
+    /// Returns the progress of a queue's deliveries, if this node is serving its receives.
+    pub(crate) fn pace(&self, queue: PartitionId) -> Option<Arc<Pace>> {
+        let dispatchers = self.dispatchers.0.lock().expect("nothing panics under this lock");
+        dispatchers.get(&queue).map(|dispatcher| Arc::clone(&dispatcher.pace))
+    }
+
+    /// Runs `store`, which stores `batch`, and returns when the next batch may be proposed.
+    pub(crate) async fn store_paced(
+        self: Arc<Self>,
+        location: PartitionLocation,
+        batch: PacedBatch,
+        mut store: BoxFuture<'static, ()>,
+    ) {
+        let queue = location.partition;
+        if batch.is_exempt || self.has_urgent_sends(queue) {
+            return store.await;
+        }
+        if let Some(pace) = self.pace(queue) {
+            pace.await_prepared().await;
+        }
+        let is_small = batch.messages < BATCH_MESSAGES_MIN && batch.bytes < BATCH_BYTES_MIN;
+        if is_small || !self.node.supports(FeatureLevel::DELIVERY_PRIORITY) {
+            return store.await;
+        }
+        let messages = u32::try_from(batch.messages).unwrap_or(u32::MAX);
+        let request = call::AwaitDeliveries(queue.0, messages, DELAY_MS_MAX);
+        let deadline = Instant::now() + delay_max();
+        // Ask during the write, so that a queue without consumers loses no time. Any response or
+        // error ends the delay.
+        let mut response =
+            pin!(self.node.read(location.shard, request, deadline, Routing::Forward));
+        tokio::select! {
+            biased;
+            () = &mut store => {}
+            _ = &mut response => return store.await,
+        }
+        while !self.has_urgent_sends(queue) {
+            if timeout(CHECK_INTERVAL, &mut response).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// Whether a delay could make a send to `queue` time out, or exceed a limit of this node.
+    fn has_urgent_sends(&self, queue: PartitionId) -> bool {
+        let (options, memory) = (&self.node.options.queues, &self.node.memory);
+        let (soon, sends) = (Instant::now() + TIME_LEFT_MIN, self.sends.lock());
+        sends.messages() + options.gather_messages_max > options.waiting_max / 2
+            || memory.used() > memory.write_limit() / 2
+            || sends.any(queue, |call| call.deadline < soon)
+    }
+}
+
+#[cfg(test)]
+mod tests;
