@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! 32 queue        []                                counters and positions
-//! 33 held         [offset u64]                      up to 16 messages: leased, or to be redelivered
+//! 33 held         [offset u64]                      up to 16 leased or returned messages
 //! 34 mark         [offset u64]                      per-message state of an unleased message
 //! 35 due          [time u64][offset u64]            scheduled for this time; copy of its mark
 //! 36 expiry       [time u64][offset u64]            expires at this time
