@@ -7,6 +7,7 @@
 //! After a failed write or sync, all writes fail until the directory is reopened: the kernel may
 //! have dropped the unwritten pages, and would report success on a retry.
 
+mod cache;
 mod directory;
 mod erase;
 mod format;
@@ -29,6 +30,7 @@ use futures_util::future::BoxFuture;
 pub use self::options::{InvalidOption, Options};
 pub use self::reader::SegmentReader;
 
+use self::cache::Evictions;
 use self::directory::Directory;
 use self::format::FRAME_HEADER_BYTES;
 use self::release::Releaser;
@@ -49,6 +51,7 @@ pub struct Files {
     table: SegmentTable,
     pins: Arc<Pins>,
     releaser: Releaser,
+    evictions: Evictions,
     writer: Mutex<Writer>,
     /// Allows only one sync at a time. Otherwise a second sync could find nothing left to do, and
     /// return while the first is still flushing.
@@ -94,6 +97,7 @@ impl Files {
             table,
             pins: Arc::default(),
             releaser: Releaser::start().map_err(|e| Error::io("starting the release thread", e))?,
+            evictions: Evictions::default(),
             writer: Mutex::new(writer),
             syncing: Mutex::new(()),
             poison: OnceLock::new(),
@@ -210,6 +214,13 @@ impl Payloads for Files {
                 self.writer().end_segment();
             }
         })
+    }
+
+    fn uncache(&self, locations: &[PayloadLocation]) {
+        let ranges = self.evictions.add(locations);
+        if !ranges.is_empty() {
+            crate::blocking::run(|| cache::evict(&self.directory, &ranges));
+        }
     }
 
     fn pin(&self) -> SegmentPin {

@@ -123,6 +123,10 @@ pub trait Payloads: Send + Sync {
     /// [`Error::NoPayload`] if the segment was removed.
     fn read(&self, location: PayloadLocation) -> Result<Bytes, Error>;
 
+    /// Advises the store that these synced payloads are unlikely to be read soon, so that it need
+    /// not keep them in memory. They stay readable.
+    fn uncache(&self, _locations: &[PayloadLocation]) {}
+
     /// Prevents the removal of all existing segments until the pin is dropped.
     fn pin(&self) -> SegmentPin;
 

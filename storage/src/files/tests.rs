@@ -49,6 +49,20 @@ fn flip(dir: &Path, segment: SegmentId, at: u64) {
 }
 
 #[test]
+fn uncached_payloads_stay_readable_even_before_their_sync() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = open(dir.path());
+    let large = Bytes::from(vec![7; 3 << 20]);
+    let mut locations = files.append(SHARD, std::slice::from_ref(&large)).unwrap();
+    sync(&files).unwrap();
+    locations.extend(files.append(SHARD, std::slice::from_ref(&large)).unwrap());
+    files.uncache(&locations);
+    for at in locations {
+        assert!(files.read(at).unwrap() == large);
+    }
+}
+
+#[test]
 fn appended_payloads_are_readable_and_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());
