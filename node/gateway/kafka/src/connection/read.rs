@@ -9,7 +9,7 @@ use kafka_protocol::messages::ApiKey;
 use kontiki_broker::access::Traffic;
 use kontiki_broker::memory::{Memory, Purpose, Share};
 use kontiki_broker::{Kind, Session};
-use tokio::io::{AsyncReadExt as _, ReadHalf};
+use tokio::io::{AsyncReadExt as _, BufReader, ReadHalf};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -26,6 +26,9 @@ const UNAUTHENTICATED_BYTES_MAX: usize = 64 << 10;
 const AUTH_FAILURE_LINGER: Duration = Duration::from_millis(500);
 /// Size of the API key, API version and correlation ID.
 const HEADER_PREFIX_BYTES: usize = 8;
+/// Size of the read buffer, with which a small request takes one system call. The rest of a larger
+/// request is read directly.
+const BUFFER_BYTES: usize = 4 << 10;
 /// Memory for a request is reserved as its bytes arrive, in steps of this size or more.
 const STEP_BYTES: usize = 1 << 20;
 /// Maximum number of retries to reserve memory for the rest of a request.
@@ -36,7 +39,7 @@ const DECODED_SIZE_FACTOR: usize = 8;
 /// The request reader of one connection.
 pub(super) struct RequestReader {
     gateway: Arc<Gateway>,
-    reader: ReadHalf<Box<dyn Socket>>,
+    reader: BufReader<ReadHalf<Box<dyn Socket>>>,
     caller: Caller,
     state: Arc<ConnectionState>,
     memory: Arc<Memory>,
@@ -82,7 +85,7 @@ impl RequestReader {
         let (last_produce, muted_until, closed) = (None, None, false);
         Self {
             gateway,
-            reader,
+            reader: BufReader::with_capacity(BUFFER_BYTES, reader),
             caller,
             state,
             memory,
