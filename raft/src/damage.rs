@@ -169,6 +169,10 @@ impl Payloads for DamageMonitor {
         })
     }
 
+    fn uncache(&self, locations: &[PayloadLocation]) {
+        self.store.uncache(locations);
+    }
+
     fn pin(&self) -> SegmentPin {
         self.store.pin()
     }

@@ -132,6 +132,7 @@ impl StateMachine {
         if let Some((index, message)) = &panic {
             progress.halt(*index, message);
         }
+        self.uncache_unless_leading(&items);
         for ((_, responder), replies) in items.into_iter().zip(replies) {
             if let Some(responder) = responder {
                 responder.send(replies);
@@ -139,6 +140,21 @@ impl StateMachine {
         }
         // The error stops openraft.
         if panic.is_some() { Err(io::Error::other("the replica has halted")) } else { Ok(()) }
+    }
+
+    /// Frees the page cache that a follower's payloads use, because only the leader serves reads.
+    fn uncache_unless_leading(&self, items: &[ApplyItem]) {
+        if self.context.progress.role.borrow().leads {
+            return;
+        }
+        let mut locations = Vec::new();
+        for (entry, _) in items {
+            if let EntryPayload::Normal(proposal) = &entry.payload {
+                let payloads = proposal.commands.iter().flat_map(|command| &command.payloads);
+                locations.extend(payloads.filter_map(|payload| payload.location));
+            }
+        }
+        self.context.staging.payloads.uncache(&locations);
     }
 
     /// Applies entries in memory, up to the first one that panics.
