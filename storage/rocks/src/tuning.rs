@@ -122,6 +122,10 @@ fn family(family: Family, cache: &Cache) -> rocksdb::Options {
         }
         Family::State => {
             cf.add_compact_on_deletion_collector_factory(4096, 2048, 0.5);
+            // A filter spares the search of the write buffer for a missing row, such as the id of
+            // every new event.
+            cf.set_memtable_prefix_bloom_ratio(0.02);
+            cf.set_memtable_whole_key_filtering(true);
             table.set_block_size(8 << 10);
             // Use Bloom filters in the top levels, whose files are short-lived, because they are
             // faster to build than Ribbon filters.
