@@ -87,6 +87,9 @@ impl ReadHandler for Services {
                 }
                 Request::Sizes(ids) => return Topics::sizes(&reading, &ids).await,
                 Request::Receive(receive) => QueueRequest::Receive(receive),
+                Request::AwaitDeliveries { queue, messages, wait_ms } => {
+                    QueueRequest::AwaitDeliveries { queue: PartitionId(queue), messages, wait_ms }
+                }
                 Request::Peek(peek) => QueueRequest::Peek(peek),
                 Request::Queues(ids) => QueueRequest::Counts(ids),
                 Request::Redrives(queue) => QueueRequest::Redrives(PartitionId(queue)),

@@ -137,6 +137,17 @@ pub enum Request {
     /// A search for messages, in the encoding of the tracking service. Earlier releases reject it.
     #[n(18)]
     Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// Wait until a queue's consumers have made up for a batch of messages that is being stored.
+    /// Requires the feature level `DELIVERY_PRIORITY`.
+    #[n(41)]
+    AwaitDeliveries {
+        #[n(0)]
+        queue: u64,
+        #[n(1)]
+        messages: u32,
+        #[n(2)]
+        wait_ms: u32,
+    },
     /// Keeps the queue consumers of a process attached. Earlier releases reject it.
     #[n(19)]
     GatewayHeartbeat {
@@ -157,7 +168,7 @@ impl Request {
             Self::Fetch(fetch) => fetch.wait_ms,
             Self::Receive(receive) => receive.wait_ms,
             Self::Select(select) => select.wait_ms,
-            Self::ReadEvents { wait_ms, .. } => *wait_ms,
+            Self::ReadEvents { wait_ms, .. } | Self::AwaitDeliveries { wait_ms, .. } => *wait_ms,
             Self::Offsets(_)
             | Self::Sizes(_)
             | Self::Peek(_)
@@ -186,7 +197,9 @@ impl Request {
             Self::Fetch(fetch) => fetch.wait_ms = wait_ms,
             Self::Receive(receive) => receive.wait_ms = wait_ms,
             Self::Select(select) => select.wait_ms = wait_ms,
-            Self::ReadEvents { wait_ms: own, .. } => *own = wait_ms,
+            Self::ReadEvents { wait_ms: own, .. } | Self::AwaitDeliveries { wait_ms: own, .. } => {
+                *own = wait_ms;
+            }
             Self::Offsets(_)
             | Self::Sizes(_)
             | Self::Peek(_)

@@ -167,6 +167,10 @@ impl FeatureLevel {
     pub const DATA_CONTRACTS: Self = Self(9);
     /// The feature level from which the registry stores JSON schemas that older nodes cannot parse.
     pub const ANY_JSON_SCHEMA: Self = Self(9);
+    /// The feature level from which a queue stores its in-flight messages in pages.
+    pub const DELIVERY_PAGES: Self = Self(9);
+    /// The feature level from which sends to a queue wait for its deliveries under overload.
+    pub const DELIVERY_PRIORITY: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }
