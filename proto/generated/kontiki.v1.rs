@@ -10539,7 +10539,7 @@ pub struct JoinGroupRequest {
 pub mod join_group_request {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Member {
-        /// Group name, 1 to 255 bytes.
+        /// Group name, 1 to 32,767 bytes; at most 255 below feature level 9.
         #[prost(string, tag = "1")]
         pub group: ::prost::alloc::string::String,
         /// Names of the topics to subscribe to.
@@ -11935,7 +11935,7 @@ pub struct SchemaVersion {
     /// Counts from 1 in its subject.
     #[prost(uint32, tag = "2")]
     pub version: u32,
-    /// The schema's id, which is the same in every subject and is never reused.
+    /// The schema's id, which is the same in every subject of a context and is never reused.
     #[prost(uint32, tag = "3")]
     pub id: u32,
     /// The name by which messages and converters refer to this version, such as "2.0"; may be empty.
@@ -11948,7 +11948,7 @@ pub struct SchemaVersion {
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterSchemaRequest {
-    /// 1 to 255 bytes.
+    /// 1 to 255 bytes. From feature level 9, ":.NAME:SUBJECT" is in a context with its own ids.
     #[prost(string, tag = "1")]
     pub subject: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
@@ -12013,6 +12013,7 @@ pub struct LookupSchemaResponse {
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSchemaRequest {
+    /// An id of the default context, or else of the only context that has had it.
     #[prost(uint32, tag = "1")]
     pub id: u32,
 }
