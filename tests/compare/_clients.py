@@ -1,0 +1,218 @@
+"""Runs the clients against a cluster, and measures the CPU time of both."""
+
+import itertools
+import json
+import re
+import subprocess
+import threading
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from _clusters import Cluster
+from _processes import (
+    CACHE,
+    HERE,
+    KAFKA_TOOLS,
+    PERF_TEST,
+    Failure,
+    Word,
+    cpu_seconds,
+    java,
+    resident_mib,
+    run,
+)
+
+CLIENT = CACHE / "target/release/kontiki-compare"
+SAMPLE_TIMEOUT_S = 300
+NAMES = (f"compare-{number}" for number in itertools.count())
+
+
+@dataclass
+class Sample:
+    """One measurement. CPU times are in microseconds per message."""
+
+    figures: dict[str, float]
+    broker_cpu: float
+    client_cpu: float
+    # The average number of cores that the nodes and the client have used.
+    cores: float
+
+
+@dataclass
+class Meter:
+    """Adds up the CPU time of the measured intervals."""
+
+    node_pids: list[int]
+    client_pid: int
+    broker_s: float = 0
+    client_s: float = 0
+    seconds: float = 0
+    count: int = 0
+
+    def start(self) -> None:
+        self.broker_s -= cpu_seconds(self.node_pids)
+        self.client_s -= cpu_seconds([self.client_pid])
+
+    def end(self, count: int, seconds: float) -> None:
+        self.broker_s += cpu_seconds(self.node_pids)
+        self.client_s += cpu_seconds([self.client_pid])
+        self.count += count
+        self.seconds += seconds
+
+    def sample(self, **figures: float) -> Sample:
+        if not self.count:
+            raise Failure("no message was measured: increase --scale")
+        own = {"rate": self.count / self.seconds, "mib": resident_mib(self.node_pids)}
+        broker, client = (
+            1e6 * it / self.count for it in (self.broker_s, self.client_s)
+        )
+        cores = (self.broker_s + self.client_s) / self.seconds
+        return Sample(own | figures, broker, client, cores)
+
+
+class Program:
+    """A child process that exchanges lines with this one."""
+
+    def __init__(self, *command: Word) -> None:
+        self.child = subprocess.Popen(
+            command,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+
+    def tell(self, line: str) -> None:
+        print(line, file=self.child.stdin, flush=True)
+
+    @contextmanager
+    def lines(self) -> Iterator[Iterator[str]]:
+        assert self.child.stdout
+        timer = threading.Timer(SAMPLE_TIMEOUT_S, self.child.kill)
+        timer.start()
+        try:
+            yield iter(self.child.stdout)
+        except BaseException:
+            self.stop()
+            raise
+        finally:
+            timer.cancel()
+
+    def stop(self) -> None:
+        self.child.kill()
+        self.child.wait()
+
+
+def client_command(
+    cluster: Cluster, protocol: str, name: str, workload: str, load: Mapping[str, int]
+) -> list[Word]:
+    parameters = [f"{key}={value}" for key, value in load.items()]
+    return [CLIENT, protocol, cluster.addresses(protocol), name, workload, *parameters]
+
+
+def run_library(
+    cluster: Cluster, protocol: str, workload: str, load: Mapping[str, int]
+) -> Sample:
+    """Runs a workload of the program in client/, which verifies the counts."""
+    program = Program(*client_command(cluster, protocol, next(NAMES), workload, load))
+    meter = Meter(cluster.node_pids, program.child.pid)
+    sample, output = None, ""
+    with program.lines() as lines:
+        for line in lines:
+            match line.split():
+                case ["start"]:
+                    meter.start()
+                    program.tell("")
+                case ["end", count, seconds, p50, p99]:
+                    meter.end(int(count), float(seconds))
+                    sample = meter.sample(p50=float(p50), p99=float(p99))
+                    program.tell("")
+                case _:
+                    output += line
+    if program.child.wait() or not sample:
+        raise Failure(f"the client failed:\n{output[-2000:]}")
+    return sample
+
+
+class JavaTools:
+    """The peers' own tools. Each stays in one JVM, so that it needs to warm up only once."""
+
+    ARTIFACTS = {"ProducerPerformance": KAFKA_TOOLS, "PerfTest": PERF_TEST}
+
+    def __init__(self) -> None:
+        self.programs: dict[str, Program] = {}
+
+    @classmethod
+    def lint(cls) -> None:
+        for tool, artifacts in cls.ARTIFACTS.items():
+            program, *class_path = java(artifacts)
+            options = [
+                "-J-XX:TieredStopAtLevel=1",
+                "-proc:none",
+                "-d",
+                str(CACHE / "lint"),
+            ]
+            source = HERE / f"Repeat{tool}.java"
+            run(
+                f"{program}c",
+                *class_path,
+                *options,
+                "-Xlint:all,-path",
+                "-Werror",
+                source,
+            )
+
+    def stop(self) -> None:
+        for program in self.programs.values():
+            program.stop()
+
+    def call(self, tool: str, words: str) -> str:
+        with self.programs[tool].lines() as lines:
+            self.programs[tool].tell(words)
+            output = ""
+            for line in lines:
+                if line == "done\n":
+                    return output
+                output += line
+            raise Failure(f"{tool} failed:\n{output[-2000:]}")
+
+    def run(self, tool: str, cluster: Cluster, load: Mapping[str, int]) -> Sample:
+        if tool not in self.programs or self.programs[tool].child.poll() is not None:
+            command = *java(self.ARTIFACTS[tool]), HERE / f"Repeat{tool}.java"
+            self.programs[tool] = Program(*command)
+            self.call(tool, "")
+        name, count = next(NAMES), load["count"]
+        if tool == "PerfTest":
+            protocol, pattern = "amqp", r"receiving rate avg: (\d+) msg/s"
+            words = (
+                f"--uri amqp://{cluster.addresses('amqp').split(',')[0]} "
+                f"--quorum-queue --queue {name} --size {load['bytes']} "
+                f"--confirm {load['window']} --qos {load['window']} "
+                f"--pmessages {count} --cmessages {count}"
+            )
+        else:
+            protocol, pattern = "kafka", rf"(?m)^{count} records sent, ([\d.]+) .*99th"
+            words = (
+                f"--bootstrap-server {cluster.addresses('kafka')} --topic {name} "
+                f"--num-records {count} --record-size {load['bytes']} --throughput -1"
+            )
+        run(*client_command(cluster, protocol, name, "create", load))
+        meter = Meter(cluster.node_pids, self.programs[tool].child.pid)
+        meter.start()
+        started = time.monotonic()
+        output = self.call(tool, words)
+        meter.end(count, time.monotonic() - started)
+        if not (found := re.search(pattern, output)):
+            raise Failure(f"{tool} did not report {count} messages:\n{output[-2000:]}")
+        run(*client_command(cluster, protocol, name, "delete", load))
+        return meter.sample(rate=float(found[1]))
+
+
+def event_rows(binary: Path, folder: Path) -> list[dict[str, dict[str, float]]]:
+    """Returns the rows of `kontiki bench events` for single and for batched FIFO sends."""
+    options = ["--short", "--output", "json", "--dir", str(folder)]
+    output = run(binary, "bench", "events", "append", *options)
+    return [json.loads(line) for line in output.splitlines() if "FIFO sends" in line]

@@ -1,0 +1,293 @@
+"""Clusters of three nodes on loopback. Settings are the defaults unless a comment says why."""
+
+import os
+import secrets
+import shutil
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from _processes import (
+    KAFKA_VERSION,
+    Failure,
+    Word,
+    cpu_seconds,
+    descendants,
+    java,
+    nats_server,
+    run,
+    script,
+    send_signal,
+)
+
+HOST = "127.0.0.1"
+NODES = range(3)
+# Each cluster has this many ports. Node n uses those from 10 n.
+PORTS = 30
+START_TIMEOUT_S = 180
+# Longer than any pause, so that the nodes do not consider each other failed afterwards.
+PAUSE_MAX_S = 7200
+IDLE_WINDOW_S, IDLE_CPU_SHARE, IDLE_WAIT_MAX_S = 0.1, 0.2, 3
+
+
+class Cluster:
+    """A cluster that is running only during its turn."""
+
+    # The offset of each protocol's port among a node's ports.
+    protocols: Mapping[str, int]
+    # Whether it is paused between its turns, instead of being started again.
+    is_kept = False
+
+    def __init__(self, folder: Path, base_port: int) -> None:
+        self.folder = folder
+        self.base_port = base_port
+        self.children: list[subprocess.Popen[bytes]] = []
+        self.node_pids: list[int] = []
+
+    def port(self, node: int, offset: int) -> int:
+        return self.base_port + 10 * node + offset
+
+    def address(self, node: int, offset: int) -> str:
+        return f"{HOST}:{self.port(node, offset)}"
+
+    def addresses(self, protocol: str) -> str:
+        return ",".join(self.address(n, self.protocols[protocol]) for n in NODES)
+
+    def launch(self) -> list[int]:
+        """Starts the nodes, and returns their process ids."""
+        raise NotImplementedError
+
+    def resume(self) -> None:
+        if self.children:
+            self.send_signal(signal.SIGCONT)
+            return
+        for port in range(self.base_port, self.base_port + PORTS):
+            with socket.socket() as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                try:
+                    probe.bind((HOST, port))
+                except OSError:
+                    raise Failure(f"port {port} is in use: set --base-port") from None
+        self.folder.mkdir()
+        self.node_pids = self.launch()
+
+    def pause(self) -> None:
+        if self.is_kept:
+            self.send_signal(signal.SIGSTOP)
+        else:
+            self.stop()
+
+    def stop(self) -> None:
+        self.send_signal(signal.SIGKILL)
+        for child in self.children:
+            child.wait()
+        self.children.clear()
+        # The processes that a child has started end a little later.
+        while any(is_running(pid) for pid in self.node_pids):
+            time.sleep(0.01)
+        self.node_pids = []
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    def send_signal(self, number: signal.Signals) -> None:
+        send_signal([it.pid for it in self.children if it.returncode is None], number)
+
+    def wait_until_idle(self) -> None:
+        """Lets the background work of the previous workload end."""
+        os.sync()
+        deadline = time.monotonic() + IDLE_WAIT_MAX_S
+        while time.monotonic() < deadline:
+            before = cpu_seconds(self.node_pids)
+            time.sleep(IDLE_WINDOW_S)
+            if cpu_seconds(self.node_pids) - before < IDLE_CPU_SHARE * IDLE_WINDOW_S:
+                return
+
+    def spawn(self, *command: Word, env: Mapping[str, str] | None = None) -> int:
+        with (self.folder / "output").open("a") as output:
+            child = subprocess.Popen(
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                cwd=self.folder,
+                env={**os.environ, **(env or {})},
+            )
+        self.children.append(child)
+        return child.pid
+
+    def output(self) -> str:
+        return (self.folder / "output").read_text(errors="replace")
+
+    def wait_until(self, is_ready: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + START_TIMEOUT_S
+        while not is_ready():
+            has_exited = any(child.poll() is not None for child in self.children)
+            if has_exited or time.monotonic() > deadline:
+                raise Failure(f"the nodes did not start:\n{self.output()[-2000:]}")
+            time.sleep(0.05)
+
+    def wait_until_listening(self) -> None:
+        self.wait_until(lambda: all(listens(self.port(node, 0)) for node in NODES))
+
+
+def listens(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((HOST, port)) == 0
+
+
+def is_running(pid: int) -> bool:
+    try:
+        is_zombie = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] == "Z"
+        return not is_zombie or len(os.listdir(f"/proc/{pid}/task")) > 1
+    except OSError:
+        return False
+
+
+class Kontiki(Cluster):
+    protocols = {"kafka": 3, "amqp": 5}
+
+    def __init__(self, folder: Path, base_port: int, binary: Path) -> None:
+        super().__init__(folder, base_port)
+        self.binary = binary
+
+    def launch(self) -> list[int]:
+        options = ["--data-dir", "data", "--base-port", str(self.base_port)]
+        parent = self.spawn(self.binary, "dev", "--nodes", "3", *options)
+        self.wait_until(lambda: "\nready" in self.output())
+        return descendants([parent])
+
+
+class Nats(Cluster):
+    protocols = {"nats": 0}
+
+    def __init__(self, folder: Path, base_port: int, is_synced: bool) -> None:
+        super().__init__(folder, base_port)
+        self.is_synced = is_synced
+
+    def launch(self) -> list[int]:
+        routes = ", ".join(f'"nats://{self.address(node, 1)}"' for node in NODES)
+        sync = ", sync_interval: always" if self.is_synced else ""
+        pids = []
+        for node in NODES:
+            settings = self.folder / f"{node}.conf"
+            # The client finds a stream's leader by the server's name, which cannot have dots.
+            settings.write_text(
+                f'server_name: "{self.port(node, 0)}"\n'
+                f'listen: "{self.address(node, 0)}"\n'
+                f'jetstream {{ store_dir: "{self.folder}/{node}"{sync} }}\n'
+                f'cluster {{ name: compare, listen: "{self.address(node, 1)}"\n'
+                f"routes: [{routes}] }}\n"
+            )
+            pids.append(self.spawn(nats_server(), "--config", settings))
+        self.wait_until_listening()
+        return pids
+
+
+class Kafka(Cluster):
+    protocols = {"kafka": 0}
+    is_kept = True
+    # The options of kafka-server-start.sh.
+    JVM = (
+        "-Xms1G -Xmx1G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:MaxInlineLevel=15 "
+        "-XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent"
+    )
+
+    def settings(self, node: int) -> dict[str, object]:
+        plain, controller = self.address(node, 0), self.address(node, 1)
+        voters = ",".join(f"{n}@{self.address(n, 1)}" for n in NODES)
+        return {
+            "process.roles": "broker,controller",
+            "node.id": node,
+            "log.dirs": self.folder / str(node),
+            "listeners": f"PLAINTEXT://{plain},CONTROLLER://{controller}",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": voters,
+            "min.insync.replicas": 2,
+            "group.initial.rebalance.delay.ms": 0,
+            # A deleted topic's disk space is released at once.
+            "log.segment.delete.delay.ms": 100,
+            "log.initial.task.delay.ms": 0,
+            "broker.session.timeout.ms": PAUSE_MAX_S * 1000,
+            "controller.quorum.fetch.timeout.ms": PAUSE_MAX_S * 1000,
+        }
+
+    def launch(self) -> list[int]:
+        command = java([f"org.apache.kafka:kafka_2.13:{KAFKA_VERSION}"])
+        files = [self.folder / f"{node}.properties" for node in NODES]
+        for node, file in enumerate(files):
+            settings = self.settings(node).items()
+            file.write_text("".join(f"{key}={value}\n" for key, value in settings))
+            storage = [
+                "kafka.tools.StorageTool",
+                "format",
+                "-t",
+                "kontiki-comparison-00A",
+            ]
+            run(*command, "-XX:TieredStopAtLevel=1", *storage, "-c", file)
+        command += self.JVM.split()
+        pids = [self.spawn(*command, "kafka.Kafka", file) for file in files]
+        self.wait_until_listening()
+        return pids
+
+
+class RabbitMq(Cluster):
+    protocols = {"amqp": 0}
+    is_kept = True
+    # Erlang's distribution stays on loopback, and starts no port mapper that outlives it.
+    ERLANG = (
+        "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false "
+        f"-kernel net_ticktime {PAUSE_MAX_S}"
+    )
+
+    def launch(self) -> list[int]:
+        programs = Path(script("tool", "rabbitmq-server"))
+        mapper = self.port(0, 2)
+        cookie = self.folder / ".erlang.cookie"
+        cookie.touch(0o600)
+        cookie.write_text(secrets.token_hex())
+        (self.folder / "empty").touch()
+        (self.folder / "plugins").write_text("[].\n")
+        self.spawn(programs / "epmd", "-address", HOST, "-port", str(mapper))
+        self.wait_until(lambda: listens(mapper))
+        shared = {
+            # The installation has its own Erlang.
+            "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",
+            "HOME": str(self.folder),
+            "ERL_EPMD_ADDRESS": HOST,
+            "ERL_EPMD_PORT": str(mapper),
+            "RABBITMQ_CONF_ENV_FILE": str(self.folder / "empty"),
+            "RABBITMQ_ENABLED_PLUGINS_FILE": str(self.folder / "plugins"),
+            "RABBITMQ_MNESIA_BASE": str(self.folder / "data"),
+            "RABBITMQ_LOG_BASE": str(self.folder / "log"),
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": self.ERLANG,
+            "RABBITMQ_CTL_ERL_ARGS": self.ERLANG,
+            "RABBITMQ_CTL_DIST_PORT_MIN": str(self.port(0, 3)),
+            "RABBITMQ_CTL_DIST_PORT_MAX": str(self.port(0, 9)),
+            # The script then replaces itself with the server.
+            "RUNNING_UNDER_SYSTEMD": "true",
+        }
+        names = [f"compare{node}@localhost" for node in NODES]
+        pids = []
+        for node in NODES:
+            settings = self.folder / f"{node}.conf"
+            settings.write_text(
+                f"listeners.tcp.local = {self.address(node, 0)}\n"
+                "cluster_formation.peer_discovery_backend = classic_config\n"
+                + "".join(
+                    f"cluster_formation.classic_config.nodes.{number} = {name}\n"
+                    for number, name in enumerate(names, 1)
+                )
+            )
+            own = {
+                "RABBITMQ_NODENAME": names[node],
+                "RABBITMQ_DIST_PORT": str(self.port(node, 1)),
+                "RABBITMQ_CONFIG_FILE": str(settings),
+            }
+            pids.append(self.spawn(programs / "rabbitmq-server", env=shared | own))
+        self.wait_until_listening()
+        # With fewer members, a queue would have fewer replicas.
+        wait = ["--node", names[0], "--timeout", "60", "await_online_nodes", "3"]
+        run(programs / "rabbitmqctl", *wait, env=shared)
+        return pids

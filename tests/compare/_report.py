@@ -1,0 +1,108 @@
+"""Formats the samples as Markdown tables."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from statistics import median
+
+from _clients import Sample
+from _processes import KAFKA_VERSION, NATS_VERSION
+from _rows import EVENTS_TARGET, Row
+
+TITLES = {
+    "kontiki": "Kontiki",
+    "other": "the other binary",
+    "kafka": f"Kafka {KAFKA_VERSION}",
+    "kafka-fsync": f"Kafka {KAFKA_VERSION}, fsync",
+    "rabbitmq": "RabbitMQ 4.2",
+    "nats-sync": f"NATS {NATS_VERSION}, sync",
+    "nats": f"NATS {NATS_VERSION}",
+}
+# The samples of each row and system, by round. A failed sample is missing.
+Samples = Mapping[tuple[str, str], Mapping[int, Sample]]
+# The rows that `kontiki bench events` has printed for each system.
+Events = Mapping[str, list[dict[str, dict[str, float]]]]
+
+
+def number(value: float) -> str:
+    return f"{float(f'{value:.3g}'):,.0f}" if value >= 100 else f"{value:.3g}"
+
+
+def spread(values: Iterable[float]) -> str:
+    low, *_, high = (ordered := sorted(values))[:1] + ordered
+    middle = number(median(ordered))
+    return middle if low == high else f"{middle} ({number(low)}-{number(high)})"
+
+
+def verdict(ratio: float, target: float | None, is_rate: bool) -> str:
+    if target is None:
+        return ""
+    is_met = ratio >= target if is_rate else ratio <= target
+    bound = "at least" if is_rate else "at most"
+    return f"{bound} {target:g}: {'met' if is_met else 'missed'}"
+
+
+def table(headings: list[str], rows: Iterable[list[str]]) -> str:
+    lines = [headings, ["---"] * len(headings), *rows]
+    return "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
+
+
+def comparisons(row: Row, samples: Samples) -> Iterator[list[str]]:
+    def figures(name: str, system: str) -> dict[int, float]:
+        rounds = samples.get((name, system), {})
+        return {n: sample.figures[row.figure] for n, sample in rounds.items()}
+
+    if not (ours := figures(row.name, "kontiki")):
+        return
+    peers = [*row.peers.items(), ("other", None)]
+    others = [(TITLES[it], figures(row.name, it), target) for it, target in peers]
+    if row.baseline:
+        name, limit = row.baseline
+        others.insert(0, ("the previous workload", figures(name, "kontiki"), limit))
+    first = [row.title, spread(ours.values())]
+    for title, theirs, target in others:
+        if ratios := [ours[n] / theirs[n] for n in ours if n in theirs]:
+            result = verdict(median(ratios), target, row.figure == "rate")
+            yield [*first, title, spread(theirs.values()), spread(ratios), result]
+            first = ["", ""]
+    if first[0]:
+        yield [*first, "", "", "", ""]
+
+
+def event_comparisons(events: Events) -> Iterator[list[str]]:
+    for system, rows in events.items():
+        title = "event appends" + (", the other binary" if system == "other" else "")
+        for sends, row in zip(("single", "batched"), rows, strict=True):
+            ours, theirs, ratio = (
+                spread(row[key].values()) for key in ("compared", "baseline", "ratio")
+            )
+            result = verdict(row["ratio"]["median"], EVENTS_TARGET, True)
+            yield [
+                f"{title}: events/s",
+                ours,
+                f"{sends} FIFO sends",
+                theirs,
+                ratio,
+                result,
+            ]
+
+
+def costs(row: Row, samples: Samples) -> Iterator[list[str]]:
+    title = row.title.rpartition(":")[0]
+    for system in TITLES:
+        if rounds := samples.get((row.name, system), {}).values():
+            yield [
+                title,
+                TITLES[system],
+                spread(it.broker_cpu for it in rounds),
+                spread(it.client_cpu for it in rounds),
+                f"{median(it.cores for it in rounds):.1f}",
+            ]
+            title = ""
+
+
+def report(rows: list[Row], samples: Samples, events: Events) -> str:
+    results = [cells for row in rows for cells in comparisons(row, samples)]
+    results += event_comparisons(events)
+    cpu = [cells for row in rows for cells in costs(row, samples)]
+    compared = ["workload", "Kontiki", "compared with", "its result", "ratio", "target"]
+    used = ["workload", "system", "nodes: CPU µs/message", "client: CPU µs/message"]
+    return f"{table(compared, results)}\n{table([*used, 'busy cores'], cpu)}"

@@ -1,0 +1,139 @@
+"""The workloads, the systems that run each, and Kontiki's targets."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+SAMPLE_MS = 2000
+KAFKAS = {"kafka": None, "kafka-fsync": None}
+DURABLE_QUEUES = {"rabbitmq": None, "nats-sync": None}
+
+
+@dataclass(frozen=True)
+class Row:
+    name: str
+    title: str
+    # Kontiki's protocol. A peer that does not speak it uses its own.
+    protocol: str
+    # A workload of the client program, or the name of a Java tool.
+    workload: str
+    load: Mapping[str, int]
+    # The systems to compare with, each with the target for Kontiki's figure divided by its own.
+    peers: Mapping[str, float | None]
+    # The key in `Sample.figures`. For all but the rate, lower is better.
+    figure: str = "rate"
+    # Another row of Kontiki to compare with, and the target.
+    baseline: tuple[str, float] | None = None
+
+
+def produce(
+    name: str, title: str, window: int, target: float | None = None, size: int = 1024
+) -> Row:
+    load = {"window": window, "bytes": size, "ms": SAMPLE_MS}
+    peers = KAFKAS | {"kafka": target}
+    return Row(name, f"librdkafka, {title}: records/s", "kafka", "produce", load, peers)
+
+
+def drain(name: str, title: str, peers: Mapping[str, float | None], **load: int) -> Row:
+    return Row(name, f"drain {title}: messages/s", "amqp", "drain", load, peers)
+
+
+LIGHT_LOAD = {"rate": 1000, "window": 250, "ms": SAMPLE_MS}
+TOPIC_LOAD = {"rate": 5000, "ms": 3000}
+# `memory` is first, so that it measures new clusters.
+ROWS = [
+    Row(
+        "memory",
+        "memory of three new nodes at 1,000/s: MiB",
+        "amqp",
+        "latency",
+        LIGHT_LOAD | {"ms": 5000},
+        {"nats": 1.3, "nats-sync": 1.3},
+        "mib",
+    ),
+    Row(
+        "publish-1",
+        "publish to a queue, 1 in flight: messages/s",
+        "amqp",
+        "produce",
+        {"window": 1, "ms": SAMPLE_MS},
+        {"nats-sync": 1.3, "rabbitmq": 2},
+    ),
+    Row(
+        "latency",
+        "queue at 1,000/s, publish to delivery: p50 ms",
+        "amqp",
+        "latency",
+        LIGHT_LOAD,
+        DURABLE_QUEUES | {"rabbitmq": 0.6},
+        "p50",
+    ),
+    drain(
+        "drain-1", "400, prefetch 1", {"rabbitmq": 1.3}, count=400, window=1, repeat=3
+    ),
+    drain(
+        "drain-250",
+        "50,000, prefetch 250",
+        {"rabbitmq": 2.5, "nats-sync": 1.2, "nats": 1.2},
+        count=50_000,
+        window=250,
+    ),
+    drain(
+        "drain-100b",
+        "20,000 of 100 bytes, prefetch 250",
+        DURABLE_QUEUES,
+        count=20_000,
+        window=250,
+        bytes=100,
+    ),
+    drain(
+        "drain-50kb",
+        "2,000 of 50 kB, prefetch 250",
+        DURABLE_QUEUES,
+        count=2_000,
+        window=250,
+        bytes=50_000,
+    ),
+    Row(
+        "perf-test",
+        "PerfTest, 250 unconfirmed, prefetch 250: messages/s",
+        "amqp",
+        "PerfTest",
+        {"count": 20_000, "window": 250, "bytes": 1024},
+        {"rabbitmq": None},
+    ),
+    Row(
+        "topic-latency",
+        "topic at 5,000/s, produce to consume: p99 ms",
+        "kafka",
+        "latency",
+        TOPIC_LOAD,
+        {},
+        "p99",
+    ),
+    Row(
+        "after-bulk",
+        "the same just after 400 MB of bulk writes: p99 ms",
+        "kafka",
+        "latency",
+        TOPIC_LOAD | {"count": 400_000_000 // 1024},
+        {},
+        "p99",
+        baseline=("topic-latency", 3),
+    ),
+    produce("produce-1", "1 in flight", 1),
+    produce("produce-64", "64 in flight", 64, 1.5),
+    produce("produce-8192", "8,192 in flight", 8192, 1.4),
+    produce("produce-100b", "100 bytes, 8,192 in flight", 8192, size=100),
+    produce("produce-50kb", "50 kB, 256 in flight", 256, size=50_000),
+    Row(
+        "producer-performance",
+        "ProducerPerformance with its defaults: records/s",
+        "kafka",
+        "ProducerPerformance",
+        {"count": 100_000, "bytes": 1024},
+        KAFKAS | {"kafka": 2},
+    ),
+]
+# `kontiki bench events` has its own cluster and rounds.
+EVENTS = "events"
+EVENTS_TARGET = 0.9

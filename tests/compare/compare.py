@@ -1,0 +1,221 @@
+"""Compares Kontiki with Kafka, RabbitMQ and NATS. docs/performance.md explains the method."""
+
+import argparse
+import os
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from statistics import mean
+
+from _clients import JavaTools, Sample, event_rows, run_library
+from _clusters import PORTS, Cluster, Kafka, Kontiki, Nats, RabbitMq
+from _processes import Failure, disk_bytes, nats_server, progress
+from _report import number, report
+from _rows import EVENTS, ROWS, Row
+
+PEERS = ["kafka", "kafka-fsync", "rabbitmq", "nats-sync", "nats"]
+# A cluster that is not kept is replaced above this size, because it frees space late.
+CLUSTER_BYTES_MAX = 3_000_000_000
+# A rate is steady once its mean over this many runs has stopped growing by this factor.
+STEADY_RUNS, STEADY_GROWTH = 3, 1.05
+# The duration of a warm-up run, relative to a sample.
+WARM_UP_SCALE = 0.4
+
+
+def parse_arguments() -> argparse.Namespace:
+    names = [*(row.name for row in ROWS), EVENTS]
+    parser = argparse.ArgumentParser(prog="scripts/compare", description=__doc__)
+    add = parser.add_argument
+    add("rows", nargs="*", metavar="ROW", help=f"default: all of {', '.join(names)}")
+    add("--peers", default=",".join(PEERS), help="none, or some of %(default)s")
+    add("--other", type=Path, metavar="BINARY", help="also run this Kontiki binary")
+    add("--rounds", type=int, default=3, help="default: %(default)s")
+    add("--scale", type=float, default=1, help="factor for durations and counts")
+    add(
+        "--warm-up",
+        type=float,
+        default=150,
+        metavar="SECONDS",
+        help="the longest warm-up of Kafka, and five times that of a Java tool "
+        "(default: %(default)s)",
+    )
+    add("--dir", type=Path, default=".", help="a directory on the disk to measure")
+    add("--base-port", type=int, default=17000, help=f"first of {6 * PORTS} ports")
+    options = parser.parse_args()
+    options.peers = [] if options.peers == "none" else options.peers.split(",")
+    for given, known in (options.rows, names), (options.peers, PEERS):
+        if unknown := [name for name in given if name not in known]:
+            parser.error(f"unknown name {unknown[0]}: choose from {', '.join(known)}")
+    options.rows = options.rows or names
+    options.rows += [
+        r.baseline[0] for r in ROWS if r.baseline and r.name in options.rows
+    ]
+    if options.rounds < 1 or options.scale <= 0 or not options.dir.is_dir():
+        parser.error("--rounds and --scale must be positive, and --dir must exist")
+    options.binaries = {"kontiki": Path(os.environ["KONTIKI_BIN"]).absolute()}
+    if options.other:
+        options.binaries["other"] = options.other.absolute()
+    for binary in options.binaries.values():
+        if not os.access(binary, os.X_OK):
+            parser.error(f"{binary} not found: run `make build`, or set KONTIKI_BIN")
+    return options
+
+
+class Comparison:
+    def __init__(self, options: argparse.Namespace, folder: Path) -> None:
+        self.options = options
+        self.folder = folder
+        self.rows = [row for row in ROWS if row.name in options.rows]
+        self.tools = JavaTools()
+        self.samples: dict[tuple[str, str], dict[int, Sample]] = {}
+        self.events: dict[str, list[dict[str, dict[str, float]]]] = {}
+        self.notes: list[str] = []
+        self.failures: list[str] = []
+        self.disk_bytes_max = 0
+        # The clusters and Java tools that have been warmed up.
+        self.warm: set[Cluster | str] = set()
+        ports = iter(range(options.base_port, 2**16, PORTS))
+        kafka = Kafka(folder / "kafka", next(ports))
+        # Kafka is first, so that its warm-up also warms its tool. It syncs by a topic's setting.
+        self.clusters: dict[str, Cluster] = {"kafka": kafka, "kafka-fsync": kafka}
+        for name, binary in options.binaries.items():
+            self.clusters[name] = Kontiki(folder / name, next(ports), binary)
+        self.clusters["rabbitmq"] = RabbitMq(folder / "rabbitmq", next(ports))
+        for name in "nats-sync", "nats":
+            self.clusters[name] = Nats(folder / name, next(ports), name == "nats-sync")
+
+    def tasks(self, cluster: Cluster) -> Iterator[tuple[Row, str]]:
+        """Yields the selected rows of a cluster, each with the name of its system."""
+        for row in self.rows:
+            peers = [name for name in row.peers if name in self.options.peers]
+            for system in [*self.options.binaries, *peers]:
+                if self.clusters[system] is cluster:
+                    yield row, system
+
+    def sample(self, row: Row, system: str, scale: float = 1) -> Sample:
+        cluster = self.clusters[system]
+        load = {**row.load, "fsync": int(system == "kafka-fsync")}
+        for key in load.keys() & {"ms", "count"}:
+            load[key] = max(1, round(load[key] * scale * self.options.scale))
+        if row.workload in JavaTools.ARTIFACTS:
+            return self.tools.run(row.workload, cluster, load)
+        protocol = "nats" if isinstance(cluster, Nats) else row.protocol
+        return run_library(cluster, protocol, row.workload, load)
+
+    def warm_up(self, title: str, tasks: list[tuple[Row, str]], limit_s: float) -> None:
+        """Repeats the workloads until none of them is still getting faster."""
+        started = time.monotonic()
+        history: list[list[float]] = [[] for _ in tasks]
+        is_steady = False
+        while not is_steady and time.monotonic() - started < limit_s:
+            for rates, (row, system) in zip(history, tasks, strict=True):
+                rates.append(self.sample(row, system, WARM_UP_SCALE).figures["rate"])
+            progress(f"warming {title}: {'; '.join(number(it[-1]) for it in history)}")
+            is_steady = all(has_stopped_growing(rates) for rates in history)
+        state = "was steady" if is_steady else "was not yet steady"
+        seconds = time.monotonic() - started
+        self.notes.append(f"{title} {state} after a warm-up of {seconds:.0f} s.")
+
+    def warm_jvms(self, cluster: Cluster, tasks: list[tuple[Row, str]]) -> None:
+        # One system of the cluster is enough, because both run the same code.
+        tasks = [task for task in tasks if task[1] == tasks[0][1]]
+        if isinstance(cluster, Kafka) and cluster not in self.warm:
+            self.warm_up("Kafka", tasks, self.options.warm_up)
+            self.warm |= {cluster, *(row.workload for row, _ in tasks)}
+        for row, system in tasks:
+            if row.workload in JavaTools.ARTIFACTS.keys() - self.warm:
+                self.warm_up(row.workload, [(row, system)], self.options.warm_up / 5)
+                self.warm.add(row.workload)
+
+    def take_turn(self, cluster: Cluster, round_number: int) -> None:
+        tasks = list(self.tasks(cluster))
+        was_paused = bool(cluster.children)
+        cluster.resume()
+        progress(
+            f"round {round_number}: {cluster.folder.name}, pids {cluster.node_pids}"
+        )
+        if was_paused:
+            # The nodes may reconnect or elect a leader after the pause.
+            self.sample(*tasks[0], WARM_UP_SCALE)
+        if isinstance(cluster, Kafka):
+            self.warm_jvms(cluster, tasks)
+        for row, system in tasks:
+            if not cluster.is_kept and disk_bytes(cluster.folder) > CLUSTER_BYTES_MAX:
+                cluster.stop()
+                cluster.resume()
+            self.warm_jvms(cluster, [(row, system)])
+            started = time.monotonic()
+            cluster.wait_until_idle()
+            sample = self.sample(row, system)
+            self.samples.setdefault((row.name, system), {})[round_number] = sample
+            self.disk_bytes_max = max(self.disk_bytes_max, disk_bytes(self.folder))
+            figure, seconds = sample.figures[row.figure], time.monotonic() - started
+            progress(f"  {row.name}, {system}: {number(figure)} ({seconds:.1f} s)")
+        cluster.pause()
+
+    def run(self) -> None:
+        clusters = [
+            c for c in dict.fromkeys(self.clusters.values()) if any(self.tasks(c))
+        ]
+        if any(isinstance(cluster, Nats) for cluster in clusters):
+            nats_server()
+        with ExitStack() as stack:
+            stack.callback(self.tools.stop)
+            for cluster in clusters:
+                stack.callback(cluster.stop)
+            for round_number in range(1, self.options.rounds + 1):
+                for cluster in clusters:
+                    try:
+                        self.take_turn(cluster, round_number)
+                    except (Failure, OSError) as error:
+                        self.fail(
+                            f"{cluster.folder.name} in round {round_number}", error
+                        )
+                        cluster.stop()
+                        self.warm.discard(cluster)
+                # A drift of the machine's speed then favors no system.
+                clusters.reverse()
+        if EVENTS in self.options.rows:
+            for system, binary in self.options.binaries.items():
+                progress(f"{EVENTS}, {system}")
+                try:
+                    self.events[system] = event_rows(binary, self.folder)
+                except Failure as error:
+                    self.fail(f"{EVENTS} of {system}", error)
+
+    def fail(self, subject: str, error: Exception) -> None:
+        progress(f"FAILED {subject}: {error}")
+        self.failures.append(f"FAILED: {subject}.")
+
+
+def has_stopped_growing(rates: list[float]) -> bool:
+    earlier, recent = rates[-2 * STEADY_RUNS : -STEADY_RUNS], rates[-STEADY_RUNS:]
+    return len(earlier) == STEADY_RUNS and mean(recent) <= STEADY_GROWTH * mean(earlier)
+
+
+def main() -> int:
+    options = parse_arguments()
+    # A paused cluster must not outlive this process.
+    for stop in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+        signal.signal(stop, lambda received, _: sys.exit(128 + received))
+    started = time.monotonic()
+    parent = options.dir.absolute()
+    with tempfile.TemporaryDirectory(prefix="kontiki-compare.", dir=parent) as folder:
+        comparison = Comparison(options, Path(folder))
+        comparison.run()
+    print(report(comparison.rows, comparison.samples, comparison.events))
+    minutes = (time.monotonic() - started) / 60
+    print(f"Rounds: {options.rounds}. Cores: {os.cpu_count()}. Minutes: {minutes:.1f}.")
+    print(*comparison.notes, *comparison.failures, sep="\n")
+    progress(
+        f"most disk space after a sample: {comparison.disk_bytes_max / 1e9:.1f} GB"
+    )
+    return bool(comparison.failures)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
