@@ -214,5 +214,7 @@ class JavaTools:
 def event_rows(binary: Path, folder: Path) -> list[dict[str, dict[str, float]]]:
     """Returns the rows of `kontiki bench events` for single and for batched FIFO sends."""
     options = ["--short", "--output", "json", "--dir", str(folder)]
+    # It also measures PostgreSQL, if installed. A slow machine cannot open 64 connections in time.
+    options += ["--postgres-connections", "1"]
     output = run(binary, "bench", "events", "append", *options)
     return [json.loads(line) for line in output.splitlines() if "FIFO sends" in line]
