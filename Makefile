@@ -84,6 +84,11 @@ test-all: test ## Run all of the above, release build tests, long simulations an
 bench: build ## Run a short version of each benchmark; SAVE=yes updates docs/performance.md
 	@$(RELEASE) scripts/bench $(if $(SAVE),--save)
 
+.PHONY: compare
+compare: build ## Measure Kontiki beside Kafka, RabbitMQ and NATS; ARGS=--help lists the options
+	@scripts/prepare lint
+	@$(RELEASE) scripts/compare $(ARGS)
+
 .PHONY: demo
 demo: prepare ## Send a file through a cluster, kill the leader, and verify the result
 	@scripts/build $(BUILD)

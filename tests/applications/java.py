@@ -76,7 +76,8 @@ def lint_format(_: Path) -> None:
     ]
     main = "com.google.googlejavaformat.java.Main"
     command = java(script("jars", FORMATTER), *exports, main)
-    run(*command, "--dry-run", "--set-exit-if-changed", EXAMPLE, *SOURCES.iterdir())
+    files = [EXAMPLE, *SOURCES.iterdir(), *ROOT.glob("tests/compare/*.java")]
+    run(*command, "--dry-run", "--set-exit-if-changed", *files)
 
 
 def lint_compiler(folder: Path) -> None:

@@ -20,7 +20,7 @@ const LAYERS: &[&[&str]] = &[
     &["simulation"],
     &["recover", "server"],
     &["bench", "kontiki"],
-    &["features", "it", "tidy"],
+    &["compare", "features", "it", "tidy"],
 ];
 const CLIENTS: &[&str] = &["archive", "client", "cqrs"];
 const SERVICES: &[&str] = &[
@@ -72,8 +72,8 @@ const EXCLUSIVE: &[(&str, &[&str])] = &[
     ("object_store", &["archive"]),
     // The server exports traces with it.
     ("reqwest", &["archive", "server"]),
-    ("lapin", &["bench"]),
-    ("async-nats", &["bench"]),
+    ("lapin", &["bench", "compare"]),
+    ("async-nats", &["bench", "compare"]),
 ];
 
 /// Finds forbidden dependencies in the workspace's manifests.
