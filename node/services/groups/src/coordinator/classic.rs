@@ -487,9 +487,11 @@ impl ClassicGroup {
             }
         }
         self.try_complete_join(context);
-        for member in self.members.values_mut() {
-            *context.changed |= member.update_silence(now);
-        }
+    }
+
+    /// Updates the silence in the members' rows, and returns whether it must be stored.
+    pub(crate) fn update_silence(&mut self, now: u64) -> bool {
+        self.members.values_mut().fold(false, |changed, it| it.update_silence(now) | changed)
     }
 
     pub(crate) fn due_ms(&self) -> Option<u64> {

@@ -293,9 +293,11 @@ impl ConsumerGroup {
         // Patterns were validated with the heartbeat that set them.
         self.refresh_topics(context, false).expect("stored patterns are valid");
         self.complete_long_polls(context);
-        for member in self.members.values_mut() {
-            *context.changed |= member.update_silence(now);
-        }
+    }
+
+    /// Updates the silence in the members' rows, and returns whether it must be stored.
+    pub(crate) fn update_silence(&mut self, now: u64) -> bool {
+        self.members.values_mut().fold(false, |changed, it| it.update_silence(now) | changed)
     }
 
     /// Responds to long-polling heartbeats that have timed out or whose epoch or assignment

@@ -23,6 +23,8 @@ pub struct Coordinator {
     epoch: u32,
     members: Members,
     changed: bool,
+    /// The time of the last request or tick.
+    now_ms: u64,
     responses: Vec<(Token, Result<CoordinatorResponse, GroupRejection>)>,
 }
 
@@ -84,7 +86,7 @@ impl Coordinator {
                 Members::Consumer(ConsumerGroup::load(stored, now_ms))
             }
         };
-        Ok(Self { limits, epoch, members, ..Self::default() })
+        Ok(Self { limits, epoch, members, now_ms, ..Self::default() })
     }
 
     /// Sets the session timeout of Kafka members, and the heartbeat interval. They
@@ -97,7 +99,8 @@ impl Coordinator {
     /// Handles a request. Its response is returned by a later call of
     /// [`take_step`](Self::take_step), not necessarily the next one.
     pub fn handle(&mut self, env: &Environment<'_>, token: Token, request: CoordinatorRequest) {
-        let Self { limits, epoch, members, changed, responses } = self;
+        self.now_ms = env.now_ms;
+        let Self { limits, epoch, members, changed, responses, .. } = self;
         let mut context = Context { env, limits, epoch, changed, responses };
         match members.select_type(&mut context, &request) {
             Ok(()) => members.handle(&mut context, token, request),
@@ -147,10 +150,11 @@ impl Coordinator {
         self.check_transactional(by, partitions)
     }
 
-    /// Processes timeouts and topic changes. Call it after handling requests, and at the time that
-    /// [`due_ms`](Self::due_ms) returns.
+    /// Processes timeouts and topic changes. Call it at the time that [`due_ms`](Self::due_ms)
+    /// returns.
     pub fn tick(&mut self, env: &Environment<'_>) {
-        let Self { limits, epoch, members, changed, responses } = self;
+        self.now_ms = env.now_ms;
+        let Self { limits, epoch, members, changed, responses, .. } = self;
         let mut context = Context { env, limits, epoch, changed, responses };
         match members {
             Members::Empty => {}
@@ -173,7 +177,12 @@ impl Coordinator {
     /// Takes the group state to store and the responses to send. Send the responses only after the
     /// state is stored.
     pub fn take_step(&mut self) -> Step {
-        let changed = std::mem::take(&mut self.changed);
+        let has_new_silence = match &mut self.members {
+            Members::Empty => false,
+            Members::Classic(group) => group.update_silence(self.now_ms),
+            Members::Consumer(group) => group.update_silence(self.now_ms),
+        };
+        let changed = std::mem::take(&mut self.changed) || has_new_silence;
         let responses = std::mem::take(&mut self.responses);
         Step { save: changed.then(|| self.to_stored()), responses }
     }

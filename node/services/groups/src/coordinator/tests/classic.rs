@@ -176,7 +176,6 @@ fn failover_keeps_half_a_session_of_silence_until_the_next_heartbeat() {
     let (mut group, live, _dead) = stable_pair();
     group.advance(6_000);
     assert_eq!(group.call(heartbeat(&live)), Ok(CoordinatorResponse::Done));
-    group.with(|coordinator, env| coordinator.tick(env));
     group.fail_over();
     let members = |group: &Group| group.coordinator.describe().members.len();
     group.advance(4_999);
