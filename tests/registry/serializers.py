@@ -70,6 +70,18 @@ def check_records_outlive_a_soft_deletion() -> None:
         assert topic.read(connect(LAST), 3) == [0, 1, 2], kind
 
 
+def check_a_context_in_the_url() -> None:
+    staging = [f"{FIRST[0]}/contexts/.staging"]
+    for kind, codec in CODECS.items():
+        topic = Topic(BROKERS, codec)
+        topic.write(connect(staging), 1, range(2))
+        subjects = connect(LAST).get_subjects()
+        assert f":.staging:{topic.subject}" in subjects, kind
+        assert topic.subject not in subjects, kind
+        for addresses in staging, LAST:
+            assert topic.read(connect(addresses), 2) == [0, 1], kind
+
+
 def check_an_incompatible_schema_is_refused() -> None:
     registry, subject = connect(FIRST), unique()
     old, new = Schema('"string"', "AVRO"), Schema('"int"', "AVRO")
