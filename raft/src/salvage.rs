@@ -30,7 +30,8 @@ pub struct Salvaged<'a> {
 }
 
 /// Whether this node has a data replica that other replicas could complete.
-pub(crate) fn has_peers(view: &dyn View) -> bool {
+#[must_use]
+pub fn has_peers(view: &dyn View) -> bool {
     let is_replicated = |shard: ShardId| {
         let applied = current_space(view, shard).and_then(|space| read_applied(view, space));
         applied.is_ok_and(|applied| can_be_completed(shard, &applied))

@@ -489,7 +489,7 @@ impl Engine for RocksEngine {
     }
 
     fn allow_salvage(&self, condition: SalvageCondition) {
-        self.store.salvage.allow(condition);
+        self.store.allow_salvage(condition);
     }
 
     fn erase(&self, request: RowsRequest) -> Option<Outcome> {

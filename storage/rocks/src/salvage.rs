@@ -27,6 +27,9 @@ use crate::view::read_error;
 
 const FLAG_FILE: &str = "salvage.requested";
 
+/// Records that a salvage was allowed. A starting node reads rows before it can learn that again.
+const ALLOWED_FILE: &str = "salvage.allowed";
+
 /// The subdirectory of the work directory that receives the new store.
 const NEW_DIR: &str = "new";
 
@@ -49,13 +52,23 @@ pub struct Request {
     reason: OnceLock<String>,
 }
 
-impl Request {
-    pub fn allow(&self, condition: SalvageCondition) {
-        *self.condition.lock().expect("nothing panics under this lock") = Some(condition);
+impl RocksEngine {
+    /// Whether a salvage of this store was ever [allowed](kontiki_storage::Engine::allow_salvage).
+    #[must_use]
+    pub fn was_salvage_allowed(&self) -> bool {
+        self.store.db.path().join(ALLOWED_FILE).exists()
     }
 }
 
 impl Store {
+    pub fn allow_salvage(&self, condition: SalvageCondition) {
+        let mut current = self.salvage.condition.lock().expect("nothing panics under this lock");
+        if current.replace(condition).is_none() {
+            // Without the file, only damage that the next start finds at once is not salvaged.
+            let _ = File::create(self.db.path().join(ALLOWED_FILE));
+        }
+    }
+
     /// Stops the store if `error` is a checksum error that a salvage may remove, and returns the
     /// error to report. Read errors never qualify: they may be transient, on all nodes at once.
     pub fn request_salvage(&self, error: Error) -> Error {
@@ -230,6 +243,7 @@ fn replace(
     let (gaps, new) = (salvage.gaps.len(), work.join(NEW_DIR));
     drop(salvage);
     let failed = |error: io::Error| Error::io(format!("replacing {}", dir.display()), error);
+    File::create(new.join(ALLOWED_FILE)).map_err(failed)?;
     File::open(&new).and_then(|it| it.sync_all()).map_err(failed)?;
     // The exchange is atomic, so `dir` is a complete store after a crash at any point.
     renameat_with(CWD, &new, CWD, dir, RenameFlags::EXCHANGE).map_err(|e| failed(e.into()))?;

@@ -12,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, anyhow};
 use kontiki_broker::cluster::IdentityError;
 use kontiki_broker::{Broker, StartError};
-use kontiki_raft::salvage::Salvaged;
+use kontiki_raft::salvage::{Salvaged, has_peers};
 use kontiki_raft::{Committer, FatalError};
 use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec, VOLUME_ENCRYPTED_LABEL};
 use kontiki_storage::Engine;
@@ -127,6 +127,9 @@ impl Storage {
                     Salvaged { source, engine, gaps }.prepare_node()
                 })?;
                 let engine = RocksEngine::open(&rows, row_options)?;
+                if engine.was_salvage_allowed() {
+                    engine.allow_salvage(has_peers);
+                }
                 let rocks = Arc::downgrade(&engine);
                 let payloads = Arc::new(Files::open(&segments, segment_options)?);
                 Ok(Self { engine, payloads, rocks })
@@ -185,7 +188,17 @@ pub async fn broker(
         raft: config.raft.clone(),
         access: config.access.clone(),
     });
-    Ok(started.await?)
+    started.await.map_err(|error| start_failure(error, storage))
+}
+
+/// A store that has stopped without known corruption, as for a salvage, needs only a restart.
+fn start_failure(error: StartError, storage: &Storage) -> Failure {
+    let needs_restart =
+        |rocks: Arc<RocksEngine>| rocks.poison_reason().is_some() && rocks.corruption().is_none();
+    if storage.rocks.upgrade().is_some_and(needs_restart) {
+        return Failure::new(Exit::StorageFailed, error);
+    }
+    error.into()
 }
 
 fn spec(config: &Config, gateways: Vec<(String, String)>) -> NodeSpec {
@@ -282,8 +295,10 @@ fn fatal(error: &FatalError, rocks: &Weak<RocksEngine>) {
         tracing::error!(error = %failure, status = failure.status, "fatal error, exiting");
         std::process::exit(failure.status.into());
     }
+    let is_poisoned = rocks.upgrade().is_some_and(|rocks| rocks.poison_reason().is_some());
     let exit = match error {
         FatalError::Storage(_) => Exit::StorageFailed,
+        FatalError::Raft { .. } if is_poisoned => Exit::StorageFailed,
         FatalError::Raft { .. } | FatalError::Task(_) => Exit::RaftFailed,
     };
     tracing::error!(%error, status = exit.code(), "fatal error, exiting");

@@ -85,6 +85,7 @@ fn a_store_that_may_not_be_salvaged_keeps_its_files_and_runs() {
     let dir = root.path().join("rows");
     damaged_store(&dir);
     let engine = open(&dir);
+    assert!(!engine.was_salvage_allowed());
     engine.allow_salvage(|_| false);
     assert!(scan_all(&engine).unwrap_err().is_corrupt() && engine.poison_reason().is_none());
     engine.allow_salvage(|_| true);
@@ -93,6 +94,7 @@ fn a_store_that_may_not_be_salvaged_keeps_its_files_and_runs() {
 
     salvage_if_requested(&dir, |_| Err(Error::corrupt("a replica", "it has no peers"))).unwrap();
     let engine = open(&dir);
+    assert!(engine.was_salvage_allowed());
     engine.allow_salvage(|_| true);
     assert!(scan_all(&engine).unwrap_err().is_corrupt() && engine.poison_reason().is_none());
     assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);

@@ -9,7 +9,7 @@ use crate::command_line::expect_success;
 use crate::damaged_batches::{run, run_with, wait_for_text};
 use crate::recovery::{recover, report, take_data};
 
-const BATCHES: usize = 9;
+const BATCHES: usize = 15;
 
 /// Starts nodes with one data shard, which store all batches of these tests in rows.
 async fn launch(name: &str, nodes: u32) -> Cluster {
@@ -69,11 +69,12 @@ async fn two_replicas_with_different_damaged_rows_heal_from_the_third() {
     for id in [2, 3] {
         stop_flushed(&mut cluster, id).await;
     }
-    for (id, text) in [(2, "<log:2>"), (3, "<log:4>")] {
+    // These entries share no block with a vote, or with the end of the log.
+    for (id, text) in [(2, "<log:4>"), (3, "<log:7>")] {
         damage(&cluster.node(id).spec.data, text);
         cluster.node(id).start();
     }
-    // The scrub finds the damage.
+    // Opening the replica, a compaction or the scrub finds the damage.
     for id in [2, 3] {
         assert_eq!(cluster.node(id).wait_for_exit().await.code(), Some(20));
         cluster.node(id).kill();
