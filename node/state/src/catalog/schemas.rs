@@ -22,12 +22,14 @@ mod rows;
 pub use self::admission::Admission;
 pub use self::command::{Change, NewVersion, SchemaCommand, Selector};
 pub use self::config::{Compatibility, Config, Configs, Mode};
-pub use self::context::{SchemaId, context_prefix};
+pub use self::context::context_prefix;
 pub use self::limits::{
     BYTES_MAX, CONVERTERS_MAX, ID_MAX, LABEL_BYTES_MAX, METADATA_BYTES_MAX, PATCH_BYTES_MAX,
     REFERENCES_MAX, RETIRED_MAX, SUBJECT_BYTES_MAX, SUBJECTS_MAX, TEXT_BYTES_MAX, VERSIONS_MAX,
     check_converter, check_subject,
 };
 pub use self::registry::{Registry, Subject};
-pub use self::rows::{Converter, Definition, Guid, Reference, Schema, SchemaFormat, Version};
+pub use self::rows::{
+    Converter, Definition, Guid, Reference, Schema, SchemaFormat, SchemaId, Version,
+};
 pub(crate) use self::rows::{ConverterRow, Ids, Retired, Row, SubjectRow};

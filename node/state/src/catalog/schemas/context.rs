@@ -6,35 +6,10 @@
 //! Below [`FeatureLevel::SCHEMA_CONTEXTS`], such names are ordinary ones. Each version stores its
 //! context, so a subject from that time stays in the default context as long as it has versions.
 
-use std::fmt;
-
 use super::config::{Config, Mode};
 use super::registry::Registry;
+use super::rows::SchemaId;
 use crate::catalog::FeatureLevel;
-
-/// Identifies a schema in all contexts. The default context sorts first.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SchemaId {
-    /// The id that serialized values carry.
-    pub id: u32,
-    /// The context in which that id has a meaning.
-    pub context: Option<String>,
-}
-
-impl From<u32> for SchemaId {
-    /// Returns the id in the default context.
-    fn from(id: u32) -> Self {
-        Self { id, context: None }
-    }
-}
-
-impl fmt::Display for SchemaId {
-    /// Omits the context's name, because the reader of an error may have no right to know it.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let place = if self.context.is_some() { " of a context" } else { "" };
-        write!(f, "{}{place}", self.id)
-    }
-}
 
 /// Returns the context with which a name starts, such as `:.a:`.
 #[must_use]

@@ -6,10 +6,9 @@
 //! bits until 2088. That skips the ids that the backup lacks, unless on average more than one was
 //! assigned per second.
 
-use super::context::SchemaId;
 use super::limits::ID_MAX;
 use super::registry::Registry;
-use super::rows::{Guid, Ids};
+use super::rows::{Guid, Ids, SchemaId};
 use crate::era::Era;
 use crate::mutant::{self, Mutant};
 use crate::rejection::{Rejection, SchemaRejection};

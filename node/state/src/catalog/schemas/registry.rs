@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use super::command::Selector;
 use super::config::{Config, Configs, Mode};
-use super::context::SchemaId;
 use super::limits::{BYTES_MAX, SUBJECTS_MAX, check_subject};
-use super::rows::{Converter, ConverterRow, Guid, Ids, Row, Schema, Version, name_bytes};
+use super::rows::{Converter, ConverterRow, Guid, Ids, Row, Schema, SchemaId, Version, name_bytes};
 use crate::catalog::cluster::CatalogVersion;
 use crate::rejection::{Rejection, SchemaRejection};
 

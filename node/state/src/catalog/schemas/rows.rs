@@ -1,11 +1,12 @@
 //! The rows of the schema registry.
 
+use std::fmt;
+
 use bytes::Bytes;
 use kontiki_storage::key::{self, Space};
 use minicbor::{Decode, Encode};
 
 use super::config::Config;
-use super::context::SchemaId;
 use crate::catalog::cluster::CatalogVersion;
 
 /// The bytes that each row counts in addition to its texts, for its indexes and its label.
@@ -15,6 +16,30 @@ const REFERENCE_BYTES: usize = 128;
 
 /// A schema's identity: a digest of its definition and of the schemas that it refers to.
 pub type Guid = [u8; 16];
+
+/// Identifies a schema in all contexts. The default context sorts first.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SchemaId {
+    /// The id that serialized values carry.
+    pub id: u32,
+    /// The context in which that id has a meaning.
+    pub context: Option<String>,
+}
+
+impl From<u32> for SchemaId {
+    /// Returns the id in the default context.
+    fn from(id: u32) -> Self {
+        Self { id, context: None }
+    }
+}
+
+impl fmt::Display for SchemaId {
+    /// Omits the context's name, because the reader of an error may have no right to know it.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let place = if self.context.is_some() { " of a context" } else { "" };
+        write!(f, "{}{place}", self.id)
+    }
+}
 
 /// The language of a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
