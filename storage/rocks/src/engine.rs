@@ -30,7 +30,6 @@ use crate::range_delete::SmallRanges;
 use crate::reclaim::{self, DeletedBytes, Reclaimer};
 use crate::recovery::{self, BackgroundSync};
 use crate::reserve::Reserve;
-use crate::salvage;
 use crate::sync_marker::SyncMarkers;
 use crate::tuning;
 use crate::view::{self, Snapshot};
@@ -79,7 +78,14 @@ pub struct Store {
     pub deleted: DeletedBytes,
     pub erasure: reclaim::erase::Requests,
     pub parity: ParityFiles,
-    pub salvage: salvage::Request,
+    pub salvage: SalvageRequest,
+}
+
+/// Whether a running store may stop for a salvage, and whether it has.
+#[derive(Default)]
+pub struct SalvageRequest {
+    pub condition: Mutex<Option<SalvageCondition>>,
+    pub reason: OnceLock<String>,
 }
 
 /// The use that a store is opened for.
@@ -155,7 +161,7 @@ impl Store {
             deleted: DeletedBytes::default(),
             erasure: reclaim::erase::Requests::default(),
             parity,
-            salvage: salvage::Request::default(),
+            salvage: SalvageRequest::default(),
         };
         corruption_flag::verify(dir, &store)?;
         Ok(store)

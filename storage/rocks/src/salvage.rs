@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -44,13 +44,6 @@ const KEY_BYTES: usize = 32;
 
 /// Limits that search, which would not end if a file's index is damaged.
 const SPLITS_MAX: usize = 100_000;
-
-/// Whether a running store may stop for a salvage, and whether it has.
-#[derive(Default)]
-pub struct Request {
-    condition: Mutex<Option<SalvageCondition>>,
-    reason: OnceLock<String>,
-}
 
 impl RocksEngine {
     /// Whether a salvage of this store was ever [allowed](kontiki_storage::Engine::allow_salvage).
