@@ -104,6 +104,17 @@ impl Schedule {
     }
 }
 
+/// Makes a running pass over rows choose its last write again, because a salvaged store numbers its
+/// writes anew.
+pub(crate) fn forget_sequence(engine: &dyn kontiki_storage::Engine) -> Result<(), Error> {
+    let row_key = key::erasure(Target::Rows as u8);
+    let stored = engine.get(Family::State, &row_key)?.and_then(Schedule::decode);
+    let Some(schedule) = stored else { return Ok(()) };
+    let mut batch = WriteBatch::new();
+    batch.put(Family::State, row_key, Schedule { upto: 0, ..schedule }.encode());
+    engine.write(batch).map(drop)
+}
+
 /// The progress of a replica. No data is deleted unless it changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Position {

@@ -80,6 +80,7 @@ impl Salvaged<'_> {
             self.engine.write(rows)?;
             tracing::warn!(%shard, "the replica has lost rows; it will fetch them from its leader");
         }
+        crate::erasure::forget_sequence(self.engine)?;
         self.keep_payload_owners()?;
         self.rebuild_accounting()
     }

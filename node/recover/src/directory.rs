@@ -38,7 +38,7 @@ pub(crate) struct DataDirectory {
     segments: SegmentReader,
     /// The directory for `salvage`.
     work: PathBuf,
-    /// A copy of the readable rows, made only if a shard has no intact replica.
+    /// A copy of the readable rows, made only if a shard has no intact, up-to-date replica.
     salvage: OnceLock<Result<Salvage, kontiki_storage::Error>>,
     /// Keeps the node from starting.
     _lock: Option<File>,

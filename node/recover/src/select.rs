@@ -26,6 +26,23 @@ pub(crate) struct Selection {
     /// `None` if no replica is usable.
     pub state: Option<ShardState>,
     pub report: ShardReport,
+    /// Whether a replica was selected, and belongs to the shard's current Raft group.
+    is_placed: bool,
+    /// The directories whose replica is unusable.
+    skipped: BTreeSet<usize>,
+}
+
+impl Selection {
+    /// Whether this replica had applied entries that `other` lacks, which were thus committed.
+    fn is_ahead_of(&self, other: &Self) -> bool {
+        match (&self.report.source, &other.report.source) {
+            (Some(own), Some(its)) => {
+                let is_later = own.last_index > its.last_index + own.replayed_entries;
+                self.is_placed && (is_later || !other.is_placed)
+            }
+            (_, its) => its.is_none(),
+        }
+    }
 }
 
 /// A replica whose log has been replayed.
@@ -45,15 +62,27 @@ pub(crate) fn select(
     shard: ShardId,
     placement: Option<&Placement>,
 ) -> Result<Selection, Error> {
-    let intact = select_from(directories, shard, placement, |it| Ok(Arc::clone(&it.engine)))?;
-    if intact.state.is_some() || intact.report.notes.is_empty() {
+    let all = 0..directories.all.len();
+    let mut intact =
+        select_from(directories, all, shard, placement, |it| Ok(Arc::clone(&it.engine)))?;
+    if intact.report.is_complete || intact.skipped.is_empty() {
         return Ok(intact);
     }
-    let mut salvaged = select_from(directories, shard, placement, |it| it.salvage(shard))?;
+    let skipped = std::mem::take(&mut intact.skipped);
+    let salvaged = select_from(directories, skipped, shard, placement, |it| it.salvage(shard));
+    let mut salvaged = match salvaged {
+        Ok(salvaged) if salvaged.is_ahead_of(&intact) => salvaged,
+        Ok(_) => return Ok(intact),
+        Err(error) if intact.state.is_none() => return Err(error),
+        Err(error) => {
+            intact.report.notes.push(format!("the skipped replicas may be newer: {error}"));
+            return Ok(intact);
+        }
+    };
     if salvaged.state.is_some() {
         // Entries may be missing from the end of the log too.
         salvaged.report.is_complete = false;
-        let note = "no replica is intact, so the readable rows of one were used";
+        let note = "no up-to-date replica is intact, so the readable rows of one were used";
         salvaged.report.notes.push(note.to_owned());
     }
     Ok(salvaged)
@@ -62,21 +91,24 @@ pub(crate) fn select(
 /// Selects among the replicas in the stores that `open` returns.
 fn select_from(
     directories: &Directories,
+    numbers: impl IntoIterator<Item = usize>,
     shard: ShardId,
     placement: Option<&Placement>,
     open: impl Fn(&DataDirectory) -> Result<Arc<dyn Engine>, Error>,
 ) -> Result<Selection, Error> {
-    let mut report = ShardReport::new(shard);
+    let (mut report, mut skipped) = (ShardReport::new(shard), BTreeSet::new());
     let mut skip = |directory: usize, error: Error| {
         if !error.is_damage() {
             return Err(error);
         }
         let path = &directories.all[directory].path;
         report.notes.push(format!("the replica in {path:?} was skipped: {error}"));
+        skipped.insert(directory);
         Ok(())
     };
     let mut candidates: Vec<Candidate> = Vec::new();
-    for (number, directory) in directories.all.iter().enumerate() {
+    for number in numbers {
+        let directory = &directories.all[number];
         let Some(&id) = directory.replicas.get(&shard) else { continue };
         match open(directory).and_then(|engine| replay(engine, number, shard, id)) {
             Ok(candidate) => candidates.extend(candidate),
@@ -105,14 +137,15 @@ fn select_from(
         match lost_payloads(directories, &candidate.state) {
             Ok(lost) => {
                 describe(directories, &candidate, &intact, &mut report);
-                if !is_placed(&candidate) {
+                let is_placed = is_placed(&candidate);
+                if !is_placed {
                     report.is_complete = false;
                     let note = "the replica is outdated: the shard has moved to other replicas";
                     report.notes.push(note.to_owned());
                 }
                 report.is_complete &= lost.is_empty();
                 candidate.state.lost = lost;
-                return Ok(Selection { state: Some(candidate.state), report });
+                return Ok(Selection { state: Some(candidate.state), report, is_placed, skipped });
             }
             Err(error) => {
                 intact.remove(&candidate.replica.id);
@@ -120,7 +153,7 @@ fn select_from(
             }
         }
     }
-    Ok(Selection { state: None, report })
+    Ok(Selection { state: None, report, is_placed: false, skipped })
 }
 
 /// Applies a replica's remaining entries. Returns `None` if the replica never received any.

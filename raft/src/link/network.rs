@@ -364,7 +364,7 @@ where
             acknowledged.record(vote, Some(matched));
             let voters = factory.progress.voters();
             let is_spare = factory.followers.has_quorum_without(*target, &voters, vote, matched);
-            self.pacing.set_spare(is_spare);
+            self.pacing.set_spare(is_spare && !factory.progress.are_all_needed());
         }
     }
 
@@ -378,9 +378,9 @@ where
             is_uncommitted: request.leader_commit < last,
             has_backlog: *self.appended.borrow() > self.sent_index,
         };
-        if !self.pacing.on_sent(sent, Instant::now()) {
-            request.leader_commit = None;
-        }
+        let is_due = self.pacing.on_sent(sent, Instant::now());
+        let term = request.vote.leader_id.term;
+        request.leader_commit = self.pacing.announce(request.leader_commit, term, is_due);
         let (body, payloads) = codec::encode_append(&request);
         let mut frame = self.network.frame(FrameKind::Append, body, payloads);
         self.sequence += 1;

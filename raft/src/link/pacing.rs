@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::types::LogId;
+
 /// The commit index is sent once this many entries, or bytes of entries, were sent without it.
 /// Larger batches would delay the follower's next append while it applies them.
 const UNANNOUNCED_ENTRIES_MAX: usize = 16;
@@ -25,6 +27,7 @@ pub(super) struct Pacing {
     /// Whether the last request left entries unsent. A follower that catches up is not delayed.
     has_backlog: bool,
     sent_at: Instant,
+    announced: Option<LogId>,
     announced_at: Instant,
     unannounced_entries: usize,
     unannounced_bytes: usize,
@@ -49,6 +52,7 @@ impl Pacing {
             is_spare: false,
             has_backlog: false,
             sent_at: now,
+            announced: None,
             announced_at: now,
             unannounced_entries: 0,
             unannounced_bytes: 0,
@@ -69,7 +73,7 @@ impl Pacing {
         self.is_spare = is_spare;
     }
 
-    /// Records a request, and returns whether it carries the commit index.
+    /// Records a request, and returns whether the current commit index is due.
     pub(super) fn on_sent(&mut self, sent: Sent, now: Instant) -> bool {
         (self.sent_at, self.has_backlog) = (now, sent.has_backlog);
         self.unannounced_entries += sent.entries;
@@ -82,6 +86,21 @@ impl Pacing {
             (self.announced_at, self.unannounced_entries, self.unannounced_bytes) = (now, 0, 0);
         }
         !withholds
+    }
+
+    /// Returns the commit index for a request of the leader of `term`: `commit` if it is due, or
+    /// else the last one sent. An index of an earlier term is never repeated, because a follower
+    /// would then take its leader for a new one, and accept entries on a full disk.
+    pub(super) fn announce(
+        &mut self,
+        commit: Option<LogId>,
+        term: u64,
+        is_due: bool,
+    ) -> Option<LogId> {
+        if is_due || self.announced.is_none_or(|id| id.leader_id.term != term) {
+            self.announced = commit;
+        }
+        self.announced
     }
 }
 

@@ -67,6 +67,17 @@ fn a_gap_is_refused_if_no_range_copy_can_fill_it() {
 }
 
 #[test]
+fn a_running_erasure_forgets_the_sequence_number_of_the_old_store() {
+    let engine = store(SHARD, &[1, 2, 3]);
+    let mut rows = WriteBatch::new();
+    rows.put(Family::State, key::erasure(1), vec![1_u8; 33]);
+    engine.write(rows).unwrap();
+    prepare(&engine, Family::State, batches(SHARD)).unwrap();
+    let row = engine.get(Family::State, &key::erasure(1)).unwrap().unwrap();
+    assert_eq!(row[23..], [1, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
+}
+
+#[test]
 fn a_gap_among_applied_entries_only_purges_them() {
     let engine = store(SHARD, &[1, 2, 3]);
     prepare(&engine, Family::Log, key::raft_entries(SHARD, 4, 6)).unwrap();

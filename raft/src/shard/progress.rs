@@ -65,6 +65,8 @@ pub(crate) struct Progress {
     leadership: Mutex<Leadership>,
     /// The shard's voters; empty while they are being changed.
     voters: Mutex<Vec<ReplicaId>>,
+    /// When a write last waited for more replicas than a quorum.
+    all_needed_at: Mutex<Option<Instant>>,
     pub(crate) election: Election,
     /// Whether this replica has stopped taking part in Raft because its disk is stalled; see
     /// [`crate::stall`].
@@ -135,6 +137,7 @@ impl Progress {
             role: watch::channel(role).0,
             leadership: Mutex::default(),
             voters: Mutex::default(),
+            all_needed_at: Mutex::default(),
             election: Election::default(),
             withdrawn: AtomicBool::new(false),
             rejecting: AtomicBool::new(false),
@@ -206,6 +209,17 @@ impl Progress {
 
     pub(crate) fn voters(&self) -> MutexGuard<'_, Vec<ReplicaId>> {
         self.voters.lock().expect("nothing panics under this lock")
+    }
+
+    /// Records that a write waits for more replicas than a quorum.
+    pub(crate) fn record_all_needed(&self) {
+        *self.all_needed_at.lock().expect("nothing panics under this lock") = Some(Instant::now());
+    }
+
+    /// Whether a write has done so within the last second. No follower is then a spare.
+    pub(crate) fn are_all_needed(&self) -> bool {
+        let at = *self.all_needed_at.lock().expect("nothing panics under this lock");
+        at.is_some_and(|at| at.elapsed().as_secs() < 1)
     }
 
     /// Returns when this replica learned of its current term.

@@ -60,6 +60,7 @@ impl Shard {
     /// # Errors
     /// This replica is not the leader, or has stopped.
     pub async fn wait_stored(&self, index: LogIndex, replicas: usize) -> Result<(), ReadError> {
+        self.0.progress.record_all_needed();
         let mut receiver = self.0.raft.metrics();
         loop {
             let followers = {
@@ -154,6 +155,7 @@ mod tests {
         cluster.crash(2).await;
         cluster.store(0..1, 100).await;
         let index = leader.read_barrier().await.unwrap();
+        assert!(!leader.0.progress.are_all_needed());
         leader.wait_stored(index, 2).await.unwrap();
         assert!(leader.wait_stored(index, 3).now_or_never().is_none());
         assert!(cluster.shard(1).wait_stored(index, 1).await.is_err(), "not the leader");

@@ -140,7 +140,7 @@ pub fn write_parity(table: &Path) -> io::Result<()> {
     file.write_all(crc)
 }
 
-pub fn read_parity(table: &Path) -> io::Result<Parity> {
+fn read_parity(table: &Path) -> io::Result<Parity> {
     let bytes = fs::read(parity_path(table))
         .map_err(|error| io::Error::new(error.kind(), format!("reading its parity: {error}")))?;
     Parity::decode(&bytes).ok_or_else(|| io::Error::other("its parity file is damaged too"))

@@ -1,6 +1,6 @@
 //! `/subjects` and `/compatibility`: registering, finding, checking and deleting versions.
 
-use kontiki_broker::schemas::{Definition, Registration, Selector, Subjects, Version};
+use kontiki_broker::schemas::{Definition, Registration, SchemaKey, Selector, Subjects, Version};
 use kontiki_broker::{Code, Error, Kind};
 use serde_json::{Value, json};
 
@@ -76,6 +76,13 @@ pub(crate) async fn lookup(call: &Call, subject: &str) -> Result {
         // The references are relative to each context.
         let schema = definition::read(call, &other)?.definition;
         let result = call.session.lookup_schema(&other, schema, normalize, with_deleted).await;
+        if let Ok(Version { id, guid, .. }) = result {
+            // The serializer writes only the id, which deserializers look up with `subject`.
+            let read = call.session.get_schema_for(SchemaKey::Id(id), subject).await?;
+            if read.guid != guid {
+                continue;
+            }
+        }
         if is_conclusive(&result) {
             found = result;
             break;

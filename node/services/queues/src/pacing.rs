@@ -228,7 +228,7 @@ impl Queues {
         mut store: BoxFuture<'static, ()>,
     ) {
         let queue = location.partition;
-        if batch.is_exempt || self.has_urgent_sends(queue) {
+        if batch.is_exempt || self.has_urgent_sends(queue, Duration::ZERO) {
             return store.await;
         }
         if let Some(pace) = self.pace(queue) {
@@ -240,7 +240,8 @@ impl Queues {
         }
         let messages = u32::try_from(batch.messages).unwrap_or(u32::MAX);
         let request = call::AwaitDeliveries(queue.0, messages, DELAY_MS_MAX);
-        let deadline = Instant::now() + delay_max();
+        let started = Instant::now();
+        let deadline = started + delay_max();
         // Ask during the write, so that a queue without consumers loses no time. Any response or
         // error ends the delay.
         let mut response =
@@ -250,7 +251,8 @@ impl Queues {
             () = &mut store => {}
             _ = &mut response => return store.await,
         }
-        while !self.has_urgent_sends(queue) {
+        let per_message = started.elapsed() / messages.max(1);
+        while !self.has_urgent_sends(queue, per_message) {
             if timeout(CHECK_INTERVAL, &mut response).await.is_ok() {
                 return;
             }
@@ -258,9 +260,12 @@ impl Queues {
     }
 
     /// Whether a delay could make a send to `queue` time out, or exceed a limit of this node.
-    fn has_urgent_sends(&self, queue: PartitionId) -> bool {
+    /// `per_message` is the expected time to store each waiting message.
+    fn has_urgent_sends(&self, queue: PartitionId, per_message: Duration) -> bool {
         let (options, memory) = (&self.node.options.queues, &self.node.memory);
-        let (soon, sends) = (Instant::now() + TIME_LEFT_MIN, self.sends.lock());
+        let sends = self.sends.lock();
+        let waiting = u32::try_from(sends.messages()).unwrap_or(u32::MAX);
+        let soon = Instant::now() + TIME_LEFT_MIN + per_message * waiting;
         sends.messages() + options.gather_messages_max > options.waiting_max / 2
             || memory.used() > memory.write_limit() / 2
             || sends.any(queue, |call| call.deadline < soon)

@@ -35,6 +35,16 @@ fn the_commit_index_is_withheld_within_limits_of_entries_bytes_and_time() {
 }
 
 #[test]
+fn a_withheld_commit_index_still_shows_that_the_leader_has_committed_in_its_term() {
+    let mut pacing = Pacing::new(MS * 3, MS * 20, Instant::now());
+    let mut announce = |term, index, is_due| pacing.announce(Some(log_id(term, index)), 2, is_due);
+    assert_eq!(announce(1, 7, false), Some(log_id(1, 7)));
+    assert_eq!(announce(2, 8, false), Some(log_id(2, 8)));
+    assert_eq!(announce(2, 9, false), Some(log_id(2, 8)));
+    assert_eq!(announce(2, 10, true), Some(log_id(2, 10)));
+}
+
+#[test]
 fn a_quorum_counts_only_the_other_voters_of_this_term() {
     let [own, second, third, learner] = [1, 2, 3, 4].map(|id| ReplicaId::new(NodeId(id), 1));
     let (followers, vote, entry) = (Followers::default(), Vote::new(2, own.0), log_id(2, 7));

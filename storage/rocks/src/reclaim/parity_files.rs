@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::{fs, io};
 
+use kontiki_storage::error::UNREADABLE_ERRNOS;
 use rocksdb::properties;
+use rustix::io::Errno;
 
 use crate::engine::Store;
 use crate::low_space;
-use crate::parity::{Parity, named_table, parity_path, read_parity, table_path, write_parity};
+use crate::parity::{Parity, named_table, parity_path, table_path, write_parity};
 
 /// The bytes of SST files that one update reads at most, unless one file is larger.
 const UPDATE_BYTES_MAX: u64 = 256 << 20;
@@ -42,7 +44,13 @@ impl Store {
         let Some(&number) = live.range(later..).next().or(live.first()) else { return };
         self.parity.verified.store(number, Ordering::Relaxed);
         let table = table_path(&self.parity.dir, number);
-        let Err(error) = read_parity(&table) else { return };
+        let is_damage = |errno: Errno| UNREADABLE_ERRNOS.contains(&errno);
+        let error = match fs::read(parity_path(&table)) {
+            Ok(bytes) if Parity::decode(&bytes).is_none() => io::Error::other("wrong checksum"),
+            Err(error) if Errno::from_io_error(&error).is_some_and(is_damage) => error,
+            // A lack of file descriptors or memory says nothing about the file.
+            Ok(_) | Err(_) => return,
+        };
         if fs::remove_file(parity_path(&table)).is_ok() {
             tracing::warn!(file = %table.display(), %error,
                 "rewriting the damaged parity of an SST file; check the disk");

@@ -93,6 +93,19 @@ async fn two_replicas_with_different_damaged_rows_heal_from_the_third() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_prefers_a_damaged_replica_to_an_outdated_one() {
+    let mut cluster = launch("recovered-newer", 3).await;
+    cluster.wait_until_stable(3).await;
+    cluster.node(3).terminate().await;
+    fill_topic(&cluster);
+    stop_flushed(&mut cluster, 2).await;
+    let (kept, data) = take_data(cluster);
+    damage(&data[1], "<log:4>");
+    let report = report(&recover(&[&data[1], &data[2]], &kept.path().join("backups")));
+    assert_eq!(report["shards"][1]["source"]["node"], 2, "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovery_saves_the_batches_around_unreadable_rows() {
     let mut cluster = launch("recovered-rows", 1).await;
     fill_topic(&cluster);

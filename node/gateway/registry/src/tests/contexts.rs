@@ -41,8 +41,10 @@ async fn the_same_id_names_a_schema_in_each_context() {
         assert_eq!(node.get(path).await, expected, "{path}");
     }
     assert_eq!(node.get("/schemas").await.as_array().unwrap().len(), 1);
-    let found = node.ok("POST /subjects/a", &json!({ "schema": "\"long\"" })).await;
-    assert_eq!(found["subject"], ":.x:a");
+    let found = node.ok("POST /subjects/b", &json!({ "schema": "\"float\"" })).await;
+    assert_eq!(found["subject"], ":.y:b");
+    // Readers of `a` would take the id 7 for "int".
+    node.refuses("POST /subjects/a", &json!({ "schema": "\"long\"" }), 40403, "not found").await;
     node.refuses("GET /contexts/.z/schemas/ids/7", &Value::Null, 40403, "not found").await;
     node.refuses("POST /subjects/:.x:/versions", &record(&[]), 42208, "after the context").await;
 }

@@ -56,7 +56,8 @@ impl Decider<'_> {
         let mut rows = BTreeMap::new();
         let mut conflicts = self.check_streams(append, &mut rows)?;
         let checked_to = append.rules_checked_to;
-        if checked_to.is_some_and(|to| rows.values().any(|row| row.rules_position > to)) {
+        // A node that has not yet learned the feature level of these rules has checked nothing.
+        if rows.values().any(|row| row.rules_position > checked_to.unwrap_or(0)) {
             return Ok(Err(unchecked()));
         }
         if let Some((after, query)) = &append.tag_condition {

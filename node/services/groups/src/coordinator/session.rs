@@ -6,6 +6,10 @@
 
 use minicbor::{Decode, Encode};
 
+/// The silence of a shorter session is not stored. Kafka's clients send a heartbeat every 3 s, so
+/// with a session of 6 s, each heartbeat would store the whole group twice.
+const SESSION_MS_MIN: u32 = 10_000;
+
 /// The stored part of a session that passed without a heartbeat. Older releases ignore it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Silence {
@@ -41,6 +45,19 @@ impl SessionTimer {
     }
 
     fn halfway(self) -> u64 {
-        self.deadline.saturating_sub(self.session_ms.div_ceil(2).into())
+        let left_ms =
+            if self.session_ms < SESSION_MS_MIN { 0 } else { self.session_ms.div_ceil(2) };
+        self.deadline.saturating_sub(left_ms.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_usual_heartbeats_of_a_short_session_store_nothing() {
+        let timer = SessionTimer::start(0, 6_000, None);
+        assert_eq!((timer.silence(3_100), timer.due_ms(None)), (None, 6_000));
     }
 }

@@ -28,7 +28,10 @@ impl Dispatcher {
             count @ 1.. if consumers.is_stored => RESERVE_PER_CONSUMER * u64::from(count),
             _ => RESERVE_MAX,
         };
-        let backlog = counts.available.saturating_sub(reserve.min(RESERVE_MAX));
+        // The reserve must remain after this command has also served the consumers' credit.
+        let served = self.waiting.iter().take(RECEIVES_PER_COMMAND);
+        let credit: u64 = served.map(|waiter| u64::from(waiter.wanted.max)).sum();
+        let backlog = counts.available.saturating_sub(credit + reserve.min(RESERVE_MAX));
         let leases = (u64::from(settings.in_flight_max) / 2).saturating_sub(counts.leased);
         let share = backlog.min(leases) / self.waiting.len().max(1) as u64;
         u32::try_from(share).unwrap_or(u32::MAX)
