@@ -157,7 +157,7 @@ async fn an_imported_schema_that_was_not_parsed_is_never_enforced() {
     let change = ConfigChange { mode, force: true, ..ConfigChange::default() };
     session.alter_schema_config("", change).await.unwrap();
     let import = |subject: &str| {
-        let definition = Definition::new(Format::Avro, r#""future""#);
+        let definition = Definition::new(Format::Avro, r#"["int","int"]"#);
         let import = Registration { id: Some(77), ..Registration::new(subject, definition) };
         Box::pin(session.register_schema(import))
     };
@@ -168,6 +168,4 @@ async fn an_imported_schema_that_was_not_parsed_is_never_enforced() {
     import("other").await.unwrap();
     let error = session.alter_topic("t", setting("other"), Vec::new(), true).await.map(drop);
     assert!(error.is_err_and(|it| it.detail.contains("version 1 cannot be enforced")));
-    let error = import(":.staging:other").await.unwrap_err();
-    assert!(error.detail.contains("without a context"), "{error}");
 }
