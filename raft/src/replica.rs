@@ -142,7 +142,8 @@ impl StateMachine {
         if panic.is_some() { Err(io::Error::other("the replica has halted")) } else { Ok(()) }
     }
 
-    /// Frees the page cache that a follower's payloads use, because only the leader serves reads.
+    /// Frees the memory and the page cache that a follower's applied entries use, because only the
+    /// leader serves reads.
     fn uncache_unless_leading(&self, items: &[ApplyItem]) {
         if self.context.progress.role.borrow().leads {
             return;
@@ -155,6 +156,7 @@ impl StateMachine {
             }
         }
         self.context.staging.payloads.uncache(&locations);
+        self.context.log.trim_tail(self.applied.log_id.map_or(0, |id| id.index));
     }
 
     /// Applies entries in memory, up to the first one that panics.

@@ -6,6 +6,7 @@
 //! A running store that finds such damage writes a flag file and stops. Before it is opened again,
 //! [`salvage_if_requested`] replaces it.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
@@ -29,6 +30,11 @@ const FLAG_FILE: &str = "salvage.requested";
 
 /// Records that a salvage was allowed. A starting node reads rows before it can learn that again.
 const ALLOWED_FILE: &str = "salvage.allowed";
+
+thread_local! {
+    /// Whether this thread is evaluating the condition, which reads rows that may be damaged too.
+    static IS_DECIDING: Cell<bool> = const { Cell::new(false) };
+}
 
 /// The subdirectory of the work directory that receives the new store.
 const NEW_DIR: &str = "new";
@@ -68,9 +74,11 @@ impl Store {
         if !matches!(error, Error::Corrupt { .. }) || named_table(&error.to_string()).is_none() {
             return error;
         }
-        // The condition reads rows, so it could get here again.
-        let condition =
-            self.salvage.condition.lock().expect("nothing panics under this lock").take();
+        if IS_DECIDING.replace(true) {
+            return error;
+        }
+        // Other threads wait for the decision, because they would otherwise report corruption.
+        let condition = self.salvage.condition.lock().expect("nothing panics under this lock");
         // A flag that exists already means that the salvage has failed.
         let flag = self.db.path().join(FLAG_FILE);
         if condition.is_some_and(|holds| !flag.exists() && holds(self))
@@ -79,6 +87,7 @@ impl Store {
             let reason = || format!("{error}; the next start salvages the other rows");
             let _ = self.poison.set(self.salvage.reason.get_or_init(reason).clone());
         }
+        IS_DECIDING.set(false);
         self.salvage.reason.get().map_or(error, |reason| Error::Poisoned(reason.clone()))
     }
 }

@@ -63,7 +63,7 @@ impl Groups {
         for (shard, response) in join_all(requests).await {
             match response.and_then(List::parse) {
                 Ok(groups) => {
-                    if groups.len() > limit as usize {
+                    if kontiki_state::group::read::is_full_listing(&groups, limit as usize + 1) {
                         // The shard may have more consumer groups after the last one that it
                         // returned.
                         let last = groups.last().map(|(name, _)| name.clone());

@@ -27,7 +27,7 @@ impl Groups {
         let response = match operation {
             GroupOperation::List(limit) => {
                 let query = |view: &dyn View, space: Space| {
-                    read::groups(view, space, &group, limit as usize)
+                    read::listing(view, space, &group, limit as usize)
                 };
                 GroupResponse::Listed(reading.read_confirmed(query).await?)
             }

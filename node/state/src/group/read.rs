@@ -44,11 +44,44 @@ pub fn groups(
     after: &str,
     limit: usize,
 ) -> Result<Vec<(String, GroupSummary)>, Error> {
+    scan_groups(view, space, after, ScanLimit::rows(limit))
+}
+
+/// Like [`groups`], but returns fewer if their names are long; see [`is_full_listing`].
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn listing(
+    view: &dyn View,
+    space: Space,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<(String, GroupSummary)>, Error> {
+    // The other half is for the rest of the rows.
+    scan_groups(view, space, after, ScanLimit { rows: limit, bytes: LISTING_NAME_BYTES * 2 })
+}
+
+/// Whether more groups may follow those of a [`listing`] with this limit.
+#[must_use]
+pub fn is_full_listing(groups: &[(String, GroupSummary)], limit: usize) -> bool {
+    let name_bytes: usize = groups.iter().map(|(name, _)| name.len()).sum();
+    groups.len() >= limit || name_bytes >= LISTING_NAME_BYTES
+}
+
+/// A listing ends early only after this many bytes of names.
+const LISTING_NAME_BYTES: usize = 4 << 20;
+
+fn scan_groups(
+    view: &dyn View,
+    space: Space,
+    after: &str,
+    limit: ScanLimit,
+) -> Result<Vec<(String, GroupSummary)>, Error> {
     let mut range = keys::groups(space);
     if !after.is_empty() {
         range = range.after(&keys::group(space, after));
     }
-    let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
+    let rows = view.scan(Family::State, range, Order::Forward, limit)?;
     let no_name = || Error::corrupt_row(space.shard, "group", "invalid group name");
     let decode = |(row_key, value): &Row| {
         let name = keys::name_of(row_key).ok_or_else(no_name)?.to_owned();

@@ -80,6 +80,24 @@ fn a_read_or_a_compaction_stops_the_store_and_the_next_start_replaces_it() {
 }
 
 #[test]
+fn no_thread_reports_corruption_while_another_one_requests_the_salvage() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("rows");
+    damaged_store(&dir);
+    let engine = open(&dir);
+    engine.allow_salvage(|view| {
+        std::thread::sleep(std::time::Duration::from_millis(200));
+        let all = ScanLimit::rows(usize::MAX);
+        view.scan(Family::State, KeyRange::prefix(&[]), Order::Forward, all).is_err()
+    });
+    std::thread::scope(|scope| {
+        for _ in 0..2 {
+            scope.spawn(|| assert!(matches!(scan_all(&engine), Err(Error::Poisoned(_)))));
+        }
+    });
+}
+
+#[test]
 fn a_store_that_may_not_be_salvaged_keeps_its_files_and_runs() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("rows");

@@ -2,11 +2,12 @@
 //!
 //! The appender sees only the position of a stream's rules, and returns an append that was not
 //! checked up to there. The receiving node then reads the rules, and repeats the append with the
-//! position that it has checked. Streams without rules thus cost nothing.
+//! position that it has checked. Requests without such a stream thus cost nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use tokio::time::Instant;
 
@@ -17,9 +18,14 @@ use crate::event::METADATA_PREFIX;
 use crate::metadata::{DELETE_RULE, METADATA_RULE, Metadata, WRITE_RULE};
 use crate::request::{Append, Read, Source, Writer};
 
-/// The rules that permit a request's writes, by writer, stream and rule, each with the store's head
-/// at the time of its check.
-type Permitted = BTreeMap<(Writer, String, &'static str), u64>;
+/// The number of streams whose rules one request reads concurrently.
+const CHECKS_IN_FLIGHT_MAX: usize = 64;
+
+/// A writer, a stream, and the name of the rule that must list the writer.
+type Rule = (Writer, String, &'static str);
+
+/// The store's head at the time at which each rule permitted its write, or the denial.
+type Checked = BTreeMap<Rule, Result<u64, Error>>;
 
 impl Events {
     /// Makes one attempt with the appends that the rules permit, and denies the others.
@@ -29,9 +35,15 @@ impl Events {
         appends: Appends,
         deadline: Instant,
     ) -> Results {
-        let (mut permitted, mut list, mut denials) = (Permitted::new(), Vec::new(), Vec::new());
+        let checks = Box::pin(self.check_rules(location, &appends.list));
+        let Ok(checked) = tokio::time::timeout_at(deadline, checks).await else {
+            let error = Error::leader_timeout("the access rules of the streams");
+            return vec![Err(error); appends.list.len()];
+        };
+        let (mut list, mut denials) = (Vec::new(), Vec::new());
         for append in &*appends.list {
-            match self.check_rules(location, append, &mut permitted).await {
+            let earliest = |head: u64, rule: &Rule| checked[rule].clone().map(|it| it.min(head));
+            match needed_rules(append).iter().try_fold(u64::MAX, earliest) {
                 Ok(head) => {
                     list.push(Append { rules_checked_to: Some(head), ..append.clone() });
                     denials.push(None);
@@ -48,32 +60,20 @@ impl Events {
         merge(denials, self.send(location.shard, checked, deadline).await)
     }
 
-    /// Returns a position up to which the rules of all written streams permit the append.
-    async fn check_rules(
-        &self,
-        location: PartitionLocation,
-        append: &Append,
-        permitted: &mut Permitted,
-    ) -> Result<u64, Error> {
-        let Some(writer) = &append.writer else { return Ok(u64::MAX) };
-        let mut checked_to = u64::MAX;
-        for event in &append.events {
-            let described = event.stream.strip_prefix(METADATA_PREFIX);
-            let rule = match (writer.is_deleting, described) {
-                (true, _) => DELETE_RULE,
-                (false, Some(_)) => METADATA_RULE,
-                (false, None) => WRITE_RULE,
-            };
-            let stream = described.unwrap_or(&event.stream);
-            let key = (writer.clone(), stream.to_owned(), rule);
-            let head = match permitted.get(&key).copied() {
-                Some(head) => head,
-                None => Box::pin(self.check_rule(location, writer, stream, rule)).await?,
-            };
-            permitted.insert(key, head);
-            checked_to = checked_to.min(head);
+    /// Checks each rule that the appends need once.
+    async fn check_rules(&self, location: PartitionLocation, appends: &[Append]) -> Checked {
+        let mut needed: Vec<Rule> = appends.iter().flat_map(needed_rules).collect();
+        needed.sort_unstable();
+        needed.dedup();
+        let mut checked = Checked::new();
+        for chunk in needed.chunks(CHECKS_IN_FLIGHT_MAX) {
+            let mut checks = Vec::new();
+            for (writer, stream, rule) in chunk {
+                checks.push(self.check_rule(location, writer, stream, rule));
+            }
+            checked.extend(chunk.iter().cloned().zip(join_all(checks).await));
         }
-        Ok(checked_to)
+        checked
     }
 
     /// Returns the store's head before the check, if a rule of `stream` permits the writer.
@@ -104,4 +104,19 @@ impl Events {
         );
         Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, detail))
     }
+}
+
+/// Returns the rules that must permit an append.
+fn needed_rules(append: &Append) -> Vec<Rule> {
+    let Some(writer) = &append.writer else { return Vec::new() };
+    let rules = append.events.iter().map(|event| {
+        let described = event.stream.strip_prefix(METADATA_PREFIX);
+        let rule = match (writer.is_deleting, described) {
+            (true, _) => DELETE_RULE,
+            (false, Some(_)) => METADATA_RULE,
+            (false, None) => WRITE_RULE,
+        };
+        (writer.clone(), described.unwrap_or(&event.stream).to_owned(), rule)
+    });
+    rules.collect()
 }

@@ -16,8 +16,9 @@ pub(super) async fn find(
     snapshot: &Snapshot<'_>,
     partitions: &[ReadPartition],
 ) -> Result<Matches<FoundReader>, Error> {
-    let names = snapshot.read(|view, space| groups::groups(view, space, "", GROUPS_MAX)).await?;
-    let mut found = Matches { items: Vec::new(), is_truncated: names.len() == GROUPS_MAX };
+    let names = snapshot.read(|view, space| groups::listing(view, space, "", GROUPS_MAX)).await?;
+    let is_truncated = groups::is_full_listing(&names, GROUPS_MAX);
+    let mut found = Matches { items: Vec::new(), is_truncated };
     let key =
         |it: &ReadPartition| TopicPartition { topic: TopicId(it.topic), partition: it.number };
     let wanted: Vec<_> = partitions.iter().map(key).collect();
