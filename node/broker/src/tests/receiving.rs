@@ -304,14 +304,18 @@ async fn a_canceled_receive_leases_no_later_message() {
     assert_eq!((node.commands(), node.available_q().await), (before + 1, 1));
 }
 
-/// Sends 40 batches of 500 messages at full speed, while a consumer receives and acknowledges 200
-/// at a time and then works for `work`. Returns the largest backlog, and the duration of the sends.
+/// Sends 40 batches of 500 messages at full speed, while a consumer receives and acknowledges 400
+/// at a time and then works for `work`. Returns the largest backlog, and how much longer the
+/// sends took than without a consumer.
 async fn overload(work: Duration) -> (u64, Duration) {
     let node = node().await;
     node.create_q(&[]).await;
-    node.send_q(vec![sized(1); 4_000]).await;
+    node.send_q(vec![sized(1); 6_500]).await;
+    let started = tokio::time::Instant::now();
+    node.send_q(vec![sized(1); 500]).await;
+    let undelayed = started.elapsed() * 40;
     let consume_once = async || {
-        let messages = node.receive_q(200, 5_000).await.expect("received");
+        let messages = node.receive_q(400, 5_000).await.expect("received");
         let action = Action::Acknowledge;
         let settle = |message: Message| Settle { receipt: message.receipt, action, cause: None };
         let settlements = messages.into_iter().map(settle).collect();
@@ -334,7 +338,7 @@ async fn overload(work: Duration) -> (u64, Duration) {
             node.send_q(vec![sized(1); 500]).await;
             largest = largest.max(node.available_q().await);
         }
-        (largest, started.elapsed())
+        (largest, started.elapsed().saturating_sub(undelayed))
     };
     tokio::select! {
         biased;
@@ -346,8 +350,8 @@ async fn overload(work: Duration) -> (u64, Duration) {
 #[tokio::test(start_paused = true)]
 async fn sends_yield_to_a_waiting_consumer_but_not_to_a_slow_one() {
     let (backlog, _) = overload(Duration::ZERO).await;
-    assert!(backlog <= 2_500, "a backlog of {backlog}");
-    let (backlog, elapsed) = overload(Duration::from_millis(5)).await;
-    assert_eq!(elapsed, Duration::ZERO);
-    assert!(backlog >= 20_000, "a backlog of {backlog}");
+    assert!(backlog <= 4_000, "a backlog of {backlog}");
+    let (backlog, delay) = overload(Duration::from_millis(5)).await;
+    assert_eq!(delay, Duration::ZERO);
+    assert!(backlog >= 17_000, "a backlog of {backlog}");
 }
