@@ -145,3 +145,18 @@ fn rows_and_commands_are_frozen() {
     }
     assert_eq!(text, include_str!("groups/frozen.txt"), "the encoding changed to:\n{text}");
 }
+
+#[test]
+fn a_listing_of_long_names_ends_early_and_counts_as_full() {
+    let mut shard = Shard::new(1);
+    for number in 0..300 {
+        let Command::Save(save) = save(0, 1, 0) else { unreachable!() };
+        let group = format!("{number:03}{}", "g".repeat(32_000));
+        shard.apply(Command::Save(SaveGroup { group, ..save }), &[]).unwrap();
+    }
+    shard.write();
+    let first = read::listing(&shard.rows, shard.space, "", 1_000).unwrap();
+    assert!(first.len() < 300 && read::is_full_listing(&first, 1_000));
+    let rest = read::listing(&shard.rows, shard.space, &first.last().unwrap().0, 1_000).unwrap();
+    assert!(first.len() + rest.len() == 300 && !read::is_full_listing(&rest, 1_000));
+}
