@@ -24,10 +24,13 @@ impl Api for DeleteTopics {
         let named = request.topic_names.into_iter();
         let named = named.map(|name| DeleteTopicState::default().with_name(Some(name)));
         let mut responses = Vec::new();
-        let topics = named.chain(request.topics).collect();
-        for (topic, is_repeated) in
-            distinct(topics, |it: &DeleteTopicState| (it.name.clone(), it.topic_id))
-        {
+        let topics = named.chain(request.topics).enumerate().collect();
+        // As in Kafka, an entry that names no single topic repeats no other.
+        let key = |(at, it): &(usize, DeleteTopicState)| {
+            let is_invalid = it.name.is_some() != it.topic_id.is_nil();
+            (it.name.clone(), it.topic_id, is_invalid.then_some(*at))
+        };
+        for ((_, topic), is_repeated) in distinct(topics, key) {
             let found = match (&topic.name, topic.topic_id.is_nil()) {
                 _ if is_repeated => Err(AdminError::duplicate_topic()),
                 (Some(name), true) => Ok(name.clone()),
@@ -48,6 +51,9 @@ impl Api for DeleteTopics {
                 .with_error_code(code);
             responses.push(result.with_error_message(reason));
         }
+        let deleted = responses.iter().filter(|it| it.error_code == 0);
+        *call.connection.deleted_topics() =
+            deleted.filter_map(|it| Some(it.name.as_ref()?.to_string())).collect();
         DeleteTopicsResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
             .with_responses(responses)

@@ -1,5 +1,6 @@
 //! The state that the requests of one connection share.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -29,6 +30,7 @@ pub(crate) struct ConnectionState {
     /// The running requests.
     pub(crate) order: Arc<RequestOrder>,
     added: Mutex<AddedPartitions>,
+    deleted: Mutex<BTreeSet<String>>,
     owner: Mutex<Option<(String, ProducerId)>>,
     is_paused: AtomicBool,
     resumed: Notify,
@@ -45,10 +47,17 @@ impl ConnectionState {
             resubmissions: AtomicU64::new(0),
             order: Arc::default(),
             added: Mutex::default(),
+            deleted: Mutex::default(),
             owner: Mutex::default(),
             is_paused: AtomicBool::new(false),
             resumed: Notify::new(),
         }
+    }
+
+    /// Returns the topics that the last `DeleteTopics` request deleted, and that no `Metadata`
+    /// request has named since.
+    pub(crate) fn deleted_topics(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.deleted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the partitions that `Produce` requests have added to a transaction.

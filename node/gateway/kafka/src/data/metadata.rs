@@ -127,6 +127,10 @@ async fn auto_create(call: &RequestContext, found: &mut metadata::Metadata) {
     if names.is_empty() {
         return;
     }
+    // Kafka reports every new topic as unknown at first. That fails the first write of some
+    // clients, so it is done only for a client that checks its own deletion.
+    let is_deleted = |name: &&String| call.connection.deleted_topics().remove(*name);
+    let unreported: BTreeSet<String> = names.iter().filter(is_deleted).cloned().collect();
     let created = stream::iter(names).map(|name| async move {
         let create = NewTopic {
             topic: name.clone(),
@@ -155,7 +159,7 @@ async fn auto_create(call: &RequestContext, found: &mut metadata::Metadata) {
         if now.topics.iter().all(has_leaders) || Instant::now() >= deadline {
             let now = now.topics.into_iter().map(|topic| (topic.topic.clone(), topic));
             let mut now: BTreeMap<String, TopicInfo> = now.collect();
-            for topic in &mut found.topics {
+            for topic in found.topics.iter_mut().filter(|it| !unreported.contains(&it.topic)) {
                 let Some(refreshed) = now.remove(&topic.topic) else { continue };
                 *topic = refreshed;
                 // Report that creating the topic failed only if it is still missing. Another client

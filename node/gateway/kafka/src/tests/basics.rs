@@ -78,6 +78,20 @@ async fn metadata_auto_creates_topics() {
 }
 
 #[tokio::test]
+async fn a_client_that_checks_its_deletion_is_told_that_the_topic_is_unknown() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    assert_eq!(client.call(1, &metadata_request("orders")).await.topics[0].error_code, 0);
+    let names = vec![StrBytes::from_static_str("orders").into()];
+    let delete = kafka_protocol::messages::DeleteTopicsRequest::default().with_topic_names(names);
+    assert_eq!(client.call(1, &delete).await.responses[0].error_code, 0);
+    for expected in [3, 0] {
+        let response = client.call(1, &metadata_request("orders")).await;
+        assert_eq!(response.topics[0].error_code, expected);
+    }
+}
+
+#[tokio::test]
 async fn queues_are_hidden_from_kafka_clients() {
     let node = TestNode::start(Options::default()).await;
     let (queue, settings) = ("jobs".to_owned(), BTreeMap::new());

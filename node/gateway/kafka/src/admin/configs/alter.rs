@@ -99,6 +99,9 @@ impl ConfigAlteration<'_> {
         call: &RequestContext,
         requested: BTreeMap<&str, ConfigChange<'_>>,
     ) -> Result<(), AdminError> {
+        if let Err(error) = kontiki_broker::validate_name(self.name) {
+            return Err(AdminError::new(ResponseError::InvalidTopicException, error.to_string()));
+        }
         let placement = Placement::of(&call.session)?;
         let mut current = Vec::new();
         if requested

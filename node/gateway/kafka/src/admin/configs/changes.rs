@@ -52,6 +52,9 @@ impl SettingChanges {
     ) -> Result<Self, AdminError> {
         let mut changes = Self::default();
         for (name, change) in requested {
+            if matches!(change, ConfigChange::Reset) && table::find(name).is_none() {
+                continue;
+            }
             let row = table::find(name).ok_or_else(|| {
                 let advice = match name {
                     "confluent.value.schema.validation" => {
@@ -422,7 +425,7 @@ mod tests {
             ("segment.bytes", ConfigChange::Set("much"), "type Int"),
             ("retention.ms", ConfigChange::Append("1"), "is not a list"),
             ("confluent.value.schema.validation", ConfigChange::Set("true"), "schema_subject"),
-            ("retention", ConfigChange::Reset, "unknown topic config"),
+            ("retention", ConfigChange::Set("1"), "unknown topic config"),
         ] {
             let message = read(name, change).expect_err("the change is invalid");
             assert!(message.contains(reason), "{message}");
