@@ -25,6 +25,7 @@ use tokio::time::{Instant, Sleep};
 use super::client::{AppendSession, Link, Links};
 use super::in_flight::InFlightAppends;
 use super::pacing::{Pacing, Sent};
+use super::ranges::INCOMPLETE_ERROR;
 use super::{CopySource, QuorumProbe, snapshot};
 use crate::codec;
 use crate::election::VOTE_TIMEOUT_FACTOR;
@@ -156,6 +157,12 @@ impl Network {
         let (body, payloads) = codec::encode_append(&request);
         let frame = self.frame(FrameKind::Append, body, payloads);
         let response = self.call(frame, timeout).await?;
+        // An incomplete follower that has the whole log gets no entries that it could reject.
+        let has_log = |acknowledged: LogId| acknowledged.index >= self.factory.log.bounds().1;
+        let is_incomplete = response.payloads.first().is_some_and(|it| *it == INCOMPLETE_ERROR);
+        if is_incomplete && request.prev_log_id.is_some_and(has_log) {
+            snapshot::complete_follower(&self.factory, self.target, request.vote);
+        }
         match codec::decode_append_result(response.body).map_err(|error| decode_error(&error))? {
             Err(StreamAppendError::Conflict(missing)) if !mutant::is(Mutant::TrustOlderDisk) => {
                 Err(self.reverted(missing))

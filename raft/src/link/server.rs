@@ -511,7 +511,12 @@ async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame) -> Frame {
         reversion::quarantine(shard, node.commits().clone());
         return error_response(&frame, "replica has lost log entries that it had acknowledged");
     }
-    append_response(&frame, &result)
+    let mut response = append_response(&frame, &result);
+    if shard.is_incomplete() {
+        // The heartbeat must succeed, because the leader may need it for its quorum.
+        response.payloads.push(Bytes::from_static(ranges::INCOMPLETE_ERROR.as_bytes()));
+    }
+    response
 }
 
 async fn vote(shard: Shard, frame: Frame, pre: bool) -> Frame {

@@ -142,6 +142,12 @@ pub(super) async fn on_rejection(
         factory.log.transfers.record_full(target);
     }
     let Some(vote) = vote.filter(|_| error.contains(ranges::INCOMPLETE_ERROR)) else { return };
+    complete_follower(factory, target, vote);
+    tokio::time::sleep(INCOMPLETE_BACKOFF).await;
+}
+
+/// Starts a range copy to an incomplete follower, unless one is running.
+pub(super) fn complete_follower(factory: &NetworkFactory, target: ReplicaId, vote: Vote) {
     if let Ok(turn) = factory.log.transfers.turn(target).try_lock_owned() {
         let factory = factory.clone();
         Runtime::spawn(Box::pin(async move {
@@ -150,15 +156,17 @@ pub(super) async fn on_rejection(
                 return factory.progress.unreadable.notify_one();
             };
             let (mut role, mode) = (factory.progress.role.subscribe(), Mode::RangesIfIncomplete);
-            tokio::select! {
+            let has_failed = tokio::select! {
                 biased;
-                _ = role.wait_for(|role| !role.leads || role.term != vote.leader_id.term) => {}
-                // After a failure, the follower's next rejection starts another copy.
-                _ = send_and_report(&factory, target, vote, snapshot, mode) => {}
+                _ = role.wait_for(|role| !role.leads || role.term != vote.leader_id.term) => false,
+                sent = send_and_report(&factory, target, vote, snapshot, mode) => sent.is_err(),
+            };
+            // The follower's next response after this pause starts another copy.
+            if has_failed {
+                tokio::time::sleep(INCOMPLETE_BACKOFF).await;
             }
         }));
     }
-    tokio::time::sleep(INCOMPLETE_BACKOFF).await;
 }
 
 async fn send_and_report(

@@ -132,6 +132,18 @@ async fn a_leader_that_cannot_commit_without_an_incomplete_replica_completes_it(
 }
 
 #[tokio::test]
+async fn an_idle_leader_completes_a_replica_that_has_its_whole_log() {
+    let mut cluster = Cluster::new(Cluster::options()).await;
+    cluster.store(0..10, PAYLOAD_BYTES).await;
+    cluster.wait_equal(2, 0).await;
+    cluster.nodes[2].0.staging.mark_incomplete(Space::first(SHARD)).unwrap();
+    cluster.crash(2).await;
+    cluster.start(2).await;
+    cluster.wait_equal(2, 0).await;
+    assert_eq!(cluster.sent_payloads(0), 0);
+}
+
+#[tokio::test]
 async fn a_copy_waits_for_a_payload_that_is_only_unreadable() {
     let mut cluster = Cluster::new(Cluster::options()).await;
     cluster.crash(2).await;
