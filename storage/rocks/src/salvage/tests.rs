@@ -86,7 +86,7 @@ fn no_thread_reports_corruption_while_another_one_requests_the_salvage() {
     damaged_store(&dir);
     let engine = open(&dir);
     engine.allow_salvage(|view| {
-        std::thread::sleep(std::time::Duration::from_millis(200));
+        std::thread::park_timeout(std::time::Duration::from_millis(200));
         let all = ScanLimit::rows(usize::MAX);
         view.scan(Family::State, KeyRange::prefix(&[]), Order::Forward, all).is_err()
     });
