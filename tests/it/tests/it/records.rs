@@ -65,6 +65,8 @@ fn edge_case_records() -> Vec<v1::Record> {
 async fn start_cluster(name: &str) -> (Cluster, Vec<Api>) {
     let cluster = Cluster::start_stable(name).await;
     cluster.create_topic(TOPIC, 1).await;
+    // The timestamps of these tests are older than the default retention.
+    crate::damaged_batches::run(&cluster, &format!("topic alter {TOPIC} --set retention_ms=-1"));
     cluster.leader(TOPIC, 0).await;
     let nodes = cluster.addresses().into_iter().map(Api::new).collect();
     (cluster, nodes)
