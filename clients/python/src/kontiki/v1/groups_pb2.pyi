@@ -143,7 +143,7 @@ class JoinGroupRequest(google.protobuf.message.Message):
         REBALANCE_MS_FIELD_NUMBER: builtins.int
         CLIENT_FIELD_NUMBER: builtins.int
         group: builtins.str
-        """Group name, 1 to 255 bytes."""
+        """Group name, 1 to 32,767 bytes; at most 255 below feature level 9."""
         pattern: builtins.str
         """Also subscribe to all topics that match this pattern."""
         syntax: kontiki.v1.pubsub_pb2.PatternSyntax.ValueType

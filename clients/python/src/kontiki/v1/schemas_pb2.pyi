@@ -117,7 +117,7 @@ class SchemaVersion(google.protobuf.message.Message):
     version: builtins.int
     """Counts from 1 in its subject."""
     id: builtins.int
-    """The schema's id, which is the same in every subject and is never reused."""
+    """The schema's id, which is the same in every subject of a context and is never reused."""
     label: builtins.str
     """The name by which messages and converters refer to this version, such as "2.0"; may be empty."""
     deleted: builtins.bool
@@ -146,7 +146,7 @@ class RegisterSchemaRequest(google.protobuf.message.Message):
     ID_FIELD_NUMBER: builtins.int
     VERSION_FIELD_NUMBER: builtins.int
     subject: builtins.str
-    """1 to 255 bytes."""
+    """1 to 255 bytes. From feature level 9, ":.NAME:SUBJECT" is in a context with its own ids."""
     label: builtins.str
     """The version's label, unique among the subject's live versions; at most 64 bytes. Empty: none."""
     normalize: builtins.bool
@@ -282,6 +282,7 @@ class GetSchemaRequest(google.protobuf.message.Message):
 
     ID_FIELD_NUMBER: builtins.int
     id: builtins.int
+    """An id of the default context, or else of the only context that has had it."""
     def __init__(
         self,
         *,
