@@ -87,6 +87,10 @@ pub(super) async fn three_nodes_with(
     }
     for node in nodes.values() {
         eventually("the cluster is ready", || node.broker.is_ready().is_ok()).await;
+        // A shard serves before its leader has reported its voters, but it cannot move yet.
+        let catalog = &node.broker.node().catalog;
+        let is_reported = || catalog.read(|it| it.placements().all(|shard| shard.initialized));
+        eventually("all shards have reported their voters", is_reported).await;
     }
     TestCluster { nodes, links }
 }

@@ -8,9 +8,12 @@ use kontiki_raft::ControlError;
 use kontiki_state::catalog::kafka::KafkaCommand;
 use kontiki_state::catalog::{Command, FeatureLevel, NodeState, ReplicaOrder, plan};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+use tokio::time::Instant;
 
 use super::{Cluster, is_follower};
 use kontiki_shards::{Code, Error, Kind};
+
+const PLACEMENT_CHANGED: Code = Code(241);
 
 /// A planned move of a shard's replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -141,11 +144,19 @@ impl Cluster {
     /// # Errors
     /// The shard or a node is unknown, or a node does not accept replicas.
     pub async fn move_shard(&self, shard: ShardId, nodes: Vec<NodeId>) -> Result<(), Error> {
-        let version = self.with_catalog(|catalog| catalog.placement(shard).map(|p| p.version));
-        let version = version.ok_or_else(|| unknown_shard(shard))?;
-        self.propose(Command::PlaceShard { shard, version, nodes }).await?;
-        self.wake();
-        Ok(())
+        let deadline = Instant::now() + self.0.options.call_timeout();
+        loop {
+            let version = self.with_catalog(|catalog| catalog.placement(shard).map(|p| p.version));
+            let version = version.ok_or_else(|| unknown_shard(shard))?;
+            match self.propose(Command::PlaceShard { shard, version, nodes: nodes.clone() }).await {
+                // The request depends on no version. This node's copy may be outdated, and the
+                // shard's leader changes the placement whenever it reports its voters.
+                Err(error) if error.code == PLACEMENT_CHANGED && Instant::now() < deadline => {
+                    Box::pin(self.0.shards.catalog_barrier(deadline)).await?;
+                }
+                result => return result.map(|_| self.wake()),
+            }
+        }
     }
 
     /// Like [`move_shard`](Self::move_shard), and makes the first node the preferred leader if the
