@@ -114,13 +114,32 @@ def fair_dispatch() -> None:
     shares: list[list[bytes]] = [[], [], []]
     for worker, share in zip(workers, shares, strict=True):
         worker.basic_consume("pika.fair", lambda *got, to=share: to.append(got[3]))
-    for number in range(300):
-        channel.basic_publish("", "pika.fair", str(number))
-    while sum(map(len, shares)) < 300:
+
+    def deal(count: int) -> list[int]:
+        """Publishes a burst, and returns how many of its messages each worker got."""
+        # A consumer is skipped while its node stalls, so wait until each responds.
         for worker in workers:
-            worker.connection.process_data_events(0.05)
-    # Not exact: on a busy machine, a consumer can miss its turn.
-    assert min(map(len, shares)) >= 50, list(map(len, shares))
+            worker.queue_declare("pika.fair", passive=True)
+        for share in shares:
+            share.clear()
+        for number in range(count):
+            channel.basic_publish("", "pika.fair", str(number))
+        while sum(map(len, shares)) < count:
+            for worker in workers:
+                worker.connection.process_data_events(0.05)
+        return list(map(len, shares))
+
+    # A consumer gets its turn with its first receive, which follows `consume-ok`.
+    served: set[int] = set()
+    deadline = time.monotonic() + 60
+    while len(served) < len(workers):
+        assert time.monotonic() < deadline, f"only workers {served} are served"
+        served |= {index for index, count in enumerate(deal(3)) if count}
+    # Not exact: on a busy machine, a consumer can miss its turns of one burst.
+    bursts = [deal(30) for _ in range(10)]
+    assert min(map(sum, zip(*bursts, strict=True))) >= 50, bursts
+    # The totals would also be even if the workers took turns with whole bursts.
+    assert sum(min(burst) >= 5 for burst in bursts) > len(bursts) / 2, bursts
     channel.queue_delete("pika.fair")
 
 

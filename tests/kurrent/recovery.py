@@ -82,6 +82,15 @@ def wait_until(condition: Callable[[], bool]) -> None:
         time.sleep(0.1)
 
 
+def transfer_to_node_1(shard: str) -> bool:
+    """Fails if node 1 lags, or if another node wins the election."""
+    try:
+        kontiki(1, "cluster", "transfer-leadership", shard, "--to", "1")
+    except subprocess.CalledProcessError:
+        return False
+    return True
+
+
 def append(client: KurrentDBClient, numbers: range) -> None:
     """Appends an event to the category, and one to another, for each number."""
     for number in numbers:
@@ -142,8 +151,7 @@ def check(directory: str) -> None:
         consume(client, range(3))
         before = links(client)
     kontiki(1, "backup", "create", f"{directory}/backup")
-    for shard in "0", "1":
-        kontiki(1, "cluster", "transfer-leadership", shard, "--to", "1")
+    wait_until(lambda: transfer_to_node_1("0") and transfer_to_node_1("1"))
     kill(1)
     with connect(2) as client:
         check_continues(client, before)

@@ -5,11 +5,11 @@ use std::time::Duration;
 use kontiki_records::Compression;
 use kontiki_state::settings::Overrides;
 
-use super::cluster::three_nodes;
+use super::health::three_nodes_with_stable_leaders;
 use super::node::{TestNode, record};
+use crate::Routing;
 use crate::error::{Code, Error, Kind};
 use crate::produce::{Acks, Data, PartitionRecords, RecordSet, Request, Semantics};
-use crate::{Options, Routing};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -34,7 +34,8 @@ async fn write_until(node: &TestNode, expected: Option<Kind>) {
 
 #[tokio::test]
 async fn only_acks_all_needs_the_third_replica() {
-    let cluster = three_nodes(Options::default()).await;
+    // The node that is stalled below must not have become a leader.
+    let cluster = three_nodes_with_stable_leaders().await;
     let kafka_configs = [("min.insync.replicas".to_owned(), Some("3".to_owned()))].into();
     cluster.nodes[&1].create("t", 1, Overrides { kafka_configs, ..Overrides::default() }).await;
     for node in cluster.nodes.values() {

@@ -87,7 +87,10 @@ async fn corrupt_sst_files_lose_no_records() {
         let length = std::fs::metadata(table).expect("the SST file exists").len();
         files::flip_bit(table, length / 3).expect("the file can be changed");
         // Without its parity, the file cannot be repaired in place.
-        std::fs::remove_file(table.with_extension("parity")).expect("the parity file exists");
+        if let Err(error) = std::fs::remove_file(table.with_extension("parity")) {
+            // A file that RocksDB finishes during the shutdown has no parity yet.
+            assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");
+        }
     }
     println!("corrupted {} SST files on node {corrupted}", tables.len());
     fixture.cluster.node(corrupted).start();
