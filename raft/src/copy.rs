@@ -60,7 +60,7 @@ impl RaftNode {
     pub fn allow_range_copy(&self) {
         self.0.source.allow_ranges();
         // A salvage leaves incomplete replicas, which only a range copy completes.
-        self.0.staging.engine.allow_salvage(crate::salvage::has_peers);
+        self.0.staging.engine.allow_salvage(crate::salvage::is_useful);
     }
 
     /// Limits the bytes per second of this node's copies further than its options do.

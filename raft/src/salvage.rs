@@ -3,12 +3,14 @@
 //! A data replica with a gap in its state becomes incomplete, so that a range copy fetches the
 //! missing rows. It keeps its vote and its unapplied entries, and thus every promise to its peers.
 //! Until that copy begins, a row lists the gaps, so that `kontiki recover` can use the other rows.
+//!
+//! The only replica of a shard has no source for its gaps, so their batches become lost batches.
 
 use std::collections::BTreeMap;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use kontiki_storage::engine::{Gap, KeyRange, Order, Row, ScanLimit};
-use kontiki_storage::id::{SegmentId, ShardId};
+use kontiki_storage::id::{ReplicaId, SegmentId, ShardId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Accounting, Engine, Error, Family, View, WriteBatch};
 
@@ -29,14 +31,24 @@ pub struct Salvaged<'a> {
     pub gaps: &'a [Gap],
 }
 
-/// Whether this node has a data replica that other replicas could complete.
+/// Replaces the batch rows in the gaps of a state with rows of lost batches. The arguments are the
+/// damaged store, the new store, the state and its gaps.
+pub type FillGaps = fn(&dyn View, &dyn Engine, Space, &[KeyRange]) -> Result<(), Error>;
+
+/// Whether this node has a data replica that could run again after a salvage.
 #[must_use]
-pub fn has_peers(view: &dyn View) -> bool {
-    let is_replicated = |shard: ShardId| {
+pub fn is_useful(view: &dyn View) -> bool {
+    let can_run = |(shard, replica): (ShardId, ReplicaId)| {
         let applied = current_space(view, shard).and_then(|space| read_applied(view, space));
-        applied.is_ok_and(|applied| can_be_completed(shard, &applied))
+        applied.is_ok_and(|it| can_be_completed(shard, &it) || is_only_replica(shard, replica, &it))
     };
-    inspect::replicas(view).is_ok_and(|all| all.into_iter().any(|(shard, _)| is_replicated(shard)))
+    inspect::replicas(view).is_ok_and(|all| all.into_iter().any(can_run))
+}
+
+/// Whether a data shard has no other voter or learner, from which `replica` could diverge.
+fn is_only_replica(shard: ShardId, replica: ReplicaId, applied: &AppliedState) -> bool {
+    let members = applied.membership.membership().nodes().map(|(id, _)| *id);
+    shard != ShardId::CATALOG && members.eq([replica.0])
 }
 
 /// A node must always be able to load its catalog, so that is never incomplete.
@@ -55,16 +67,25 @@ impl Salvaged<'_> {
     /// Prepares the new store for starting a node.
     ///
     /// # Errors
-    /// Storage errors, or rows are lost that no other replica can provide: the node's identity, a
-    /// vote, an unapplied entry, or the state of the catalog or of a shard's only voter.
-    pub fn prepare_node(self) -> Result<(), Error> {
+    /// Storage errors, or rows are lost that nothing can replace: the node's identity, a vote, an
+    /// unapplied entry, the state of the catalog, or rows for which `fill_gaps` fails.
+    pub fn prepare_node(self, fill_gaps: FillGaps) -> Result<(), Error> {
         self.require(Family::State, [key::identity(), key::promise()])?;
         self.require_range(Family::State, &key::replicas())?;
-        for (shard, _) in inspect::replicas(self.engine)? {
+        self.keep_payload_owners()?;
+        for (shard, replica) in inspect::replicas(self.engine)? {
             let space = self.require_position(shard)?;
             let applied = read_applied(self.engine, space)?;
             self.prepare_log(shard, &applied)?;
             if !self.overlaps(Family::State, &key::space_rows(space)) {
+                continue;
+            }
+            if is_only_replica(shard, replica, &applied) {
+                let (space, gaps) = self.prepare_reading(shard)?;
+                fill_gaps(self.source, self.engine, space, &gaps)?;
+                // A later replica must copy this state: the log would give it another one.
+                self.purge_applied(shard, &applied)?;
+                tracing::error!(%shard, "the only replica has lost batches; see `cluster health`");
                 continue;
             }
             if !can_be_completed(shard, &applied) {
@@ -81,7 +102,6 @@ impl Salvaged<'_> {
             tracing::warn!(%shard, "the replica has lost rows; it will fetch them from its leader");
         }
         crate::erasure::forget_sequence(self.engine)?;
-        self.keep_payload_owners()?;
         self.rebuild_accounting()
     }
 
@@ -148,13 +168,18 @@ impl Salvaged<'_> {
         let purged = purged.map(codec::decode_log_id).transpose();
         let purged = purged.map_err(|error| Error::corrupt("a purged row", error.to_string()))?;
         let entries = key::raft_entries(shard, purged.map_or(0, |id| id.index + 1), next);
-        if let Some(last) = applied.log_id.filter(|_| self.overlaps(Family::Log, &entries)) {
-            let mut rows = WriteBatch::new();
-            rows.put(Family::Log, key::raft_purged(shard), codec::encode_log_id(&last));
-            rows.delete_range(Family::Log, entries);
-            self.engine.write(rows)?;
+        if self.overlaps(Family::Log, &entries) {
+            self.purge_applied(shard, applied)?;
         }
         Ok(())
+    }
+
+    fn purge_applied(self, shard: ShardId, applied: &AppliedState) -> Result<(), Error> {
+        let Some(last) = applied.log_id else { return Ok(()) };
+        let mut rows = WriteBatch::new();
+        rows.put(Family::Log, key::raft_purged(shard), codec::encode_log_id(&last));
+        rows.delete_range(Family::Log, key::raft_entries(shard, 0, last.index + 1));
+        self.engine.write(rows).map(drop)
     }
 
     /// Returns all gaps of a state, or `None` if a range copy has begun to change it.

@@ -1,8 +1,8 @@
-//! Replaces unreadable batch rows with rows whose payload is lost, for `kontiki recover`, which
-//! then skips them like any lost batch.
+//! Replaces unreadable batch rows with rows whose payload is lost, so that they can be skipped like
+//! any lost batch.
 //!
 //! The boundaries of the lost batches are unknown, so each run of missing offsets gets one row.
-//! The result differs from the other replicas, so a running node must never use this.
+//! The result differs from the other replicas, so a node may use this only if there are none.
 
 use std::ops::Range;
 
@@ -22,10 +22,6 @@ use crate::partition::transaction::{STAGED, marker};
 use crate::partition::{PartitionState, Phase, ProducerEpoch, decode_batch};
 use crate::queue;
 use crate::transaction_id::{Decision, ProducerIdentity};
-
-/// A location that no segment file has.
-const LOST: PayloadLocation =
-    PayloadLocation { segment: SegmentId(u64::MAX), offset: 0, length: 0, crc: 0 };
 
 /// The maximum number of consecutive missing offsets that are examined one by one.
 const RUN_MAX: u32 = 1 << 20;
@@ -55,6 +51,13 @@ pub fn fill_gaps(
         }
     }
     Ok(())
+}
+
+/// Returns a location that no segment file has, and whose checksum no payload matches. It differs
+/// between batches, because a node records damage by location.
+fn lost_location(partition: PartitionId, base_offset: u64) -> PayloadLocation {
+    let offset = u32::try_from(base_offset & u64::from(u32::MAX)).expect("the value is masked");
+    PayloadLocation { segment: SegmentId(partition.0 | 1 << 63), offset, length: 0, crc: 1 }
 }
 
 struct Partition<'a> {
@@ -216,7 +219,7 @@ impl Partition<'_> {
         let count = count.ok_or_else(|| Error::corrupt_row(self.space.shard, "batch", reason()))?;
         let (timestamp, append_time) = run.times;
         let row = BatchRow {
-            payload: PayloadRef::Stored(LOST),
+            payload: PayloadRef::Stored(lost_location(self.id, offsets.start)),
             last_offset_delta: count - 1,
             record_count: count,
             max_timestamp: timestamp,

@@ -27,7 +27,17 @@ fn store(shard: ShardId, voters: &[u64]) -> Arc<MemoryEngine> {
 }
 
 fn prepare(engine: &MemoryEngine, family: Family, range: KeyRange) -> Result<(), Error> {
-    Salvaged { source: engine, engine, gaps: &[Gap { family, range }] }.prepare_node()
+    let fill_gaps: FillGaps = |_, engine, _, gaps| {
+        let mut rows = WriteBatch::new();
+        rows.put(Family::State, key::scrub(), encode_gaps(gaps));
+        engine.write(rows).map(drop)
+    };
+    Salvaged { source: engine, engine, gaps: &[Gap { family, range }] }.prepare_node(fill_gaps)
+}
+
+/// Returns the gaps that [`prepare`] was asked to fill.
+fn filled(engine: &MemoryEngine) -> Option<Vec<KeyRange>> {
+    engine.get(Family::State, &key::scrub()).unwrap().and_then(decode_gaps)
 }
 
 fn batches(shard: ShardId) -> KeyRange {
@@ -47,21 +57,34 @@ fn a_gap_in_the_state_makes_a_replica_incomplete_and_releases_its_payloads() {
     Accounting::open(engine.as_ref()).unwrap().write(engine.as_ref(), space, rows).unwrap();
 
     prepare(&engine, Family::State, batches(SHARD)).unwrap();
-    assert!(is_marked(&engine));
+    assert!(is_marked(&engine) && filled(&engine).is_none());
     assert_eq!(Accounting::open(engine.as_ref()).unwrap().live_bytes(SegmentId(1)), 0);
     let later = Salvaged { source: engine.as_ref(), engine: engine.as_ref(), gaps: &[] };
     assert_eq!(later.prepare_reading(SHARD).unwrap(), (space, vec![batches(SHARD)]));
 }
 
 #[test]
-fn a_gap_is_refused_if_no_range_copy_can_fill_it() {
-    for (shard, voters) in [(SHARD, &[1][..]), (ShardId::CATALOG, &[1, 2, 3][..])] {
+fn the_only_replica_fills_its_gaps_and_purges_its_log() {
+    let engine = store(SHARD, &[1]);
+    assert!(is_useful(engine.as_ref()));
+    prepare(&engine, Family::State, batches(SHARD)).unwrap();
+    assert_eq!(filled(&engine), Some(vec![batches(SHARD)]));
+    assert!(!is_marked(&engine));
+    let purged = engine.get(Family::Log, &key::raft_purged(SHARD)).unwrap();
+    assert_eq!(purged, Some(codec::encode_log_id(&log_id(1, 5))));
+}
+
+#[test]
+fn a_gap_is_refused_if_nothing_can_fill_it() {
+    // This node has replica 1, so in the first shard it is no member.
+    let shards = [(SHARD, &[2][..]), (ShardId::CATALOG, &[1]), (ShardId::CATALOG, &[1, 2, 3])];
+    for (shard, voters) in shards {
         let engine = store(shard, voters);
-        assert!(!has_peers(engine.as_ref()));
+        assert!(!is_useful(engine.as_ref()));
         assert!(prepare(&engine, Family::State, batches(shard)).is_err());
     }
     let engine = store(SHARD, &[1, 2, 3]);
-    assert!(has_peers(engine.as_ref()));
+    assert!(is_useful(engine.as_ref()));
     assert!(prepare(&engine, Family::Log, key::raft_entries(SHARD, 4, 7)).is_err());
     assert!(prepare(&engine, Family::State, key::replicas()).is_err());
 }

@@ -12,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, anyhow};
 use kontiki_broker::cluster::IdentityError;
 use kontiki_broker::{Broker, StartError};
-use kontiki_raft::salvage::{Salvaged, has_peers};
+use kontiki_raft::salvage::{Salvaged, is_useful};
 use kontiki_raft::{Committer, FatalError};
 use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec, VOLUME_ENCRYPTED_LABEL};
 use kontiki_storage::Engine;
@@ -124,11 +124,12 @@ impl Storage {
                 }
                 salvage_if_requested(&rows, |Salvage { source, engine, gaps }| {
                     let (source, engine) = (source.engine.as_ref(), engine.as_ref());
-                    Salvaged { source, engine, gaps }.prepare_node()
+                    Salvaged { source, engine, gaps }
+                        .prepare_node(kontiki_state::salvage::fill_gaps)
                 })?;
                 let engine = RocksEngine::open(&rows, row_options)?;
                 if engine.was_salvage_allowed() {
-                    engine.allow_salvage(has_peers);
+                    engine.allow_salvage(is_useful);
                 }
                 let rocks = Arc::downgrade(&engine);
                 let payloads = Arc::new(Files::open(&segments, segment_options)?);

@@ -40,14 +40,14 @@ pub fn run(cluster: &Cluster, command: &str) -> String {
 
 /// Checks that a command fails with `reason`, and returns its standard output.
 #[track_caller]
-fn expect_error(cluster: &Cluster, command: &str, reason: &str) -> String {
+pub fn expect_error(cluster: &Cluster, command: &str, reason: &str) -> String {
     let output = run_with(cluster, command, "");
     let has_reason = String::from_utf8_lossy(&output.stderr).contains(reason);
     assert!(!output.status.success() && has_reason, "{command}: {output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-fn skip_command(name: &str, offset: u64) -> String {
+pub fn skip_command(name: &str, offset: u64) -> String {
     format!("topic skip-damaged {name} --partition 0 --offset {offset}")
 }
 

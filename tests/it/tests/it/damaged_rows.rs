@@ -6,7 +6,7 @@ use kontiki_it::{Cluster, LaunchConfig, files};
 use sha2::{Digest as _, Sha256};
 
 use crate::command_line::expect_success;
-use crate::damaged_batches::{run, run_with, wait_for_text};
+use crate::damaged_batches::{expect_error, run, run_with, skip_command, wait_for_text};
 use crate::recovery::{recover, report, take_data};
 
 const BATCHES: usize = 15;
@@ -105,9 +105,12 @@ async fn recovery_prefers_a_damaged_replica_to_an_outdated_one() {
     assert_eq!(report["shards"][1]["source"]["node"], 2, "{report}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn recovery_saves_the_batches_around_unreadable_rows() {
-    let mut cluster = launch("recovered-rows", 1).await;
+/// The name and offset of each batch that [`damage_single_node`] makes unreadable.
+const LOST: [(&str, u64); 3] = [("log", 4), ("jobs", 2), ("_events", 3)];
+
+/// Returns a stopped node with a damaged batch in a topic, a queue and an event store.
+async fn damage_single_node(name: &str) -> Cluster {
+    let mut cluster = launch(name, 1).await;
     fill_topic(&cluster);
     run(&cluster, "queue create jobs");
     for number in 0..BATCHES {
@@ -118,23 +121,51 @@ async fn recovery_saves_the_batches_around_unreadable_rows() {
         expect_success(&run_with(&cluster, "event append order --type Placed", &data));
     }
     stop_flushed(&mut cluster, 1).await;
-    let (kept, data) = take_data(cluster);
     for text in ["<log:4>", "<jobs:2>", "<event:3>"] {
-        damage(&data[0], text);
+        damage(&cluster.node(1).spec.data, text);
     }
+    cluster
+}
+
+fn assert_only_lost_batches_are_missing(cluster: &Cluster) {
+    assert_topic_has(cluster, (0..BATCHES).filter(|number| *number != 4));
+    let jobs = run(cluster, "queue receive jobs --max 3 --ack");
+    assert!(["<jobs:0>", "<jobs:1>", "<jobs:3>"].iter().all(|it| jobs.contains(it)));
+    let events = run(cluster, "event read order");
+    assert!(["<event:2>", "$lost", "<event:4>"].iter().all(|it| events.contains(it)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_serves_the_batches_around_unreadable_rows_and_skips_those() {
+    let mut cluster = damage_single_node("salvaged-alone").await;
+    cluster.node(1).start();
+    // Opening the replica, a compaction or the scrub finds the damage.
+    assert_eq!(cluster.node(1).wait_for_exit().await.code(), Some(20));
+    cluster.node(1).kill();
+    cluster.node(1).start();
+    cluster.wait_ready().await;
+    let read = expect_error(&cluster, "consume log --until-end", &skip_command("log", 4));
+    assert_eq!(read.lines().count(), 4);
+    run(&cluster, "queue send jobs later");
+    for (name, offset) in LOST {
+        assert!(run(&cluster, &skip_command(name, offset)).contains("lost records: 1"), "{name}");
+    }
+    wait_for_text(&cluster, "cluster health", "healthy: all").await;
+    assert_only_lost_batches_are_missing(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_saves_the_batches_around_unreadable_rows() {
+    let (kept, data) = take_data(damage_single_node("recovered-rows").await);
     let target = kept.path().join("backups");
     let report = report(&recover(&[&data[0]], &target));
     let lost = report["shards"][1]["lost"].as_array().unwrap().iter().map(|it| {
         assert_eq!(it["first_offset"], it["last_offset"]);
         (it["name"].as_str().unwrap(), it["first_offset"].as_u64().unwrap())
     });
-    assert_eq!(Vec::from_iter(lost), [("log", 4), ("jobs", 2), ("_events", 3)], "{report}");
+    assert_eq!(Vec::from_iter(lost), LOST, "{report}");
 
     let restored = launch("restored-rows", 1).await;
     run(&restored, &format!("backup restore {}", target.display()));
-    assert_topic_has(&restored, (0..BATCHES).filter(|number| *number != 4));
-    let jobs = run(&restored, "queue receive jobs --max 3 --ack");
-    assert!(["<jobs:0>", "<jobs:1>", "<jobs:3>"].iter().all(|it| jobs.contains(it)));
-    let events = run(&restored, "event read order");
-    assert!(["<event:2>", "$lost", "<event:4>"].iter().all(|it| events.contains(it)));
+    assert_only_lost_batches_are_missing(&restored);
 }
