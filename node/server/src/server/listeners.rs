@@ -7,6 +7,10 @@ use tonic::transport::Server;
 use crate::config::{ClientOptions, PageOptions, PeerOptions};
 use crate::telemetry;
 
+/// The largest HTTP/2 frame that a peer may send. Each frame costs a write and two reads, so the
+/// default of 16 KiB needs eight times the system calls for large entries.
+const PEER_FRAME_BYTES_MAX: u32 = 128 << 10;
+
 /// Returns the limits of the HTTP server.
 pub fn http_limits(options: &PageOptions) -> kontiki_console::Limits {
     let header_timeout = Duration::from_millis(options.header_timeout_ms);
@@ -25,6 +29,7 @@ pub fn client_server(options: &ClientOptions, grpc: &kontiki_grpc::Options) -> S
 pub fn peer_server(options: &PeerOptions) -> Server {
     Server::builder()
         .max_concurrent_streams(options.streams_max)
+        .max_frame_size(PEER_FRAME_BYTES_MAX)
         .initial_stream_window_size(options.stream_window_bytes)
         .initial_connection_window_size(options.connection_window_bytes)
         .http2_max_header_list_size(options.header_bytes_max)
