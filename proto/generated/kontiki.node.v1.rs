@@ -795,7 +795,7 @@ pub struct KeepCopiesResponse {
     #[prost(message, optional, tag = "1")]
     pub failure: ::core::option::Option<Failure>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadCopyRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub backup: ::prost::bytes::Bytes,
@@ -804,6 +804,16 @@ pub struct ReadCopyRequest {
     /// Resume after the row with this key; empty: start at the first row.
     #[prost(bytes = "bytes", tag = "3")]
     pub after: ::prost::bytes::Bytes,
+    /// As in kontiki.v1.ReadBackupRequest.
+    #[prost(message, repeated, tag = "4")]
+    pub known: ::prost::alloc::vec::Vec<KnownRange>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KnownRange {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub last_key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyPart {
@@ -817,6 +827,11 @@ pub struct CopyPart {
     /// Whether this is the last part.
     #[prost(bool, tag = "4")]
     pub last: bool,
+    /// As in kontiki.v1.BackupPart.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub digest: ::prost::bytes::Bytes,
+    #[prost(uint32, optional, tag = "6")]
+    pub unchanged: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HistoryRequest {

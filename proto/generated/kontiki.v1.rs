@@ -74,6 +74,17 @@ pub struct ReadBackupRequest {
     #[prost(bytes = "bytes", tag = "4")]
     pub after: ::prost::bytes::Bytes,
 }
+/// A key range of an earlier backup of the same shard.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KnownRange {
+    /// The range's last key; empty: the range extends to the end of the shard.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub last_key: ::prost::bytes::Bytes,
+    /// The digest of the BackupPart that had the range's rows.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+}
 /// A chunk of a shard's rows.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupPart {

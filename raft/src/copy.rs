@@ -7,11 +7,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kontiki_proto::node::snapshot_part::Row;
-use kontiki_storage::Error;
+use kontiki_storage::engine::KeyRange;
 use kontiki_storage::id::ShardId;
-use kontiki_storage::key;
 use kontiki_storage::payload::Payloads;
+use kontiki_storage::{Error, key, range};
 use tokio::time::Instant;
 
 use crate::error::ReadError;
@@ -126,12 +127,31 @@ pub struct ShardCopy {
 }
 
 impl ShardCopy {
-    /// Returns the rows after the key `after`, or all rows if `after` is empty. Keys omit the
-    /// shard's key prefix.
+    /// Returns the rows in `range`. Keys omit the shard's key prefix.
     #[must_use]
-    pub fn rows(&self, after: &[u8]) -> CopyRows {
+    pub fn rows(&self, range: KeyRange) -> CopyRows {
         let rows = RowReader::new(self.live.clone(), Arc::clone(&self.payloads), self.part_bytes);
-        CopyRows(if after.is_empty() { rows } else { rows.after(after) })
+        CopyRows(rows.within([range].into()))
+    }
+
+    /// Returns the digest of a part. It is the same on every replica.
+    #[must_use]
+    pub fn digest(&self, rows: &[Row]) -> Bytes {
+        range::backup_digest(self.live.space, rows.iter().map(|row| (&row.key, &row.value)))
+    }
+
+    /// Returns the size of the rows in `keys`, if they are those of a part with this digest.
+    ///
+    /// # Errors
+    /// Storage errors.
+    pub fn unchanged_bytes(&self, keys: KeyRange, digest: &[u8]) -> Result<Option<u64>, Error> {
+        range::unchanged_bytes(self.live.view.as_ref(), self.live.space, keys, digest)
+    }
+
+    /// Returns the size at which a part ends.
+    #[must_use]
+    pub fn part_bytes(&self) -> usize {
+        self.part_bytes
     }
 }
 

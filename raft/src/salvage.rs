@@ -32,8 +32,8 @@ pub struct Salvaged<'a> {
 }
 
 /// Replaces the batch rows in the gaps of a state with rows of lost batches. The arguments are the
-/// damaged store, the new store, the state and its gaps.
-pub type FillGaps = fn(&dyn View, &dyn Engine, Space, &[KeyRange]) -> Result<(), Error>;
+/// damaged store, the new store, the state, its gaps, and its time in milliseconds.
+pub type FillGaps = fn(&dyn View, &dyn Engine, Space, &[KeyRange], i64) -> Result<(), Error>;
 
 /// Whether this node has a data replica that could run again after a salvage.
 #[must_use]
@@ -81,11 +81,14 @@ impl Salvaged<'_> {
                 continue;
             }
             if is_only_replica(shard, replica, &applied) {
-                let (space, gaps) = self.prepare_reading(shard)?;
-                fill_gaps(self.source, self.engine, space, &gaps)?;
+                self.prepare_reading(shard, fill_gaps)?;
                 // A later replica must copy this state: the log would give it another one.
                 self.purge_applied(shard, &applied)?;
-                tracing::error!(%shard, "the only replica has lost batches; see `cluster health`");
+                // A new scrub finds the lost batches for the health report.
+                let mut rows = WriteBatch::new();
+                rows.delete(Family::State, key::scrub());
+                self.engine.write(rows)?;
+                tracing::error!(%shard, "the only replica may have lost batches; check its health");
                 continue;
             }
             if !can_be_completed(shard, &applied) {
@@ -105,21 +108,21 @@ impl Salvaged<'_> {
         self.rebuild_accounting()
     }
 
-    /// Prepares one replica for [reading](crate::stored), and returns the gaps of its state,
-    /// including those of an earlier salvage. The caller must account for them.
+    /// Prepares one replica for [reading](crate::stored), and fills the gaps of its state,
+    /// including those of an earlier salvage.
     ///
     /// # Errors
     /// Storage errors, or the replica's position is lost, or a range copy has changed its state.
-    pub fn prepare_reading(self, shard: ShardId) -> Result<(Space, Vec<KeyRange>), Error> {
+    pub fn prepare_reading(self, shard: ShardId, fill_gaps: FillGaps) -> Result<(), Error> {
         let space = self.require_position(shard)?;
         let reason = "it is incomplete, because it was being copied from its leader";
         let copying = || Error::corrupt(format!("the replica of shard {shard}"), reason);
         let gaps = self.state_gaps(space)?.ok_or_else(copying)?;
         let mut rows = WriteBatch::new();
-        let applied = codec::encode_applied(&read_applied(self.engine, space)?);
-        rows.put(Family::State, key::applied(space), applied);
+        let applied = read_applied(self.engine, space)?;
+        rows.put(Family::State, key::applied(space), codec::encode_applied(&applied));
         self.engine.write(rows)?;
-        Ok((space, gaps))
+        fill_gaps(self.source, self.engine, space, &gaps, applied.time_ms)
     }
 
     fn overlaps(self, family: Family, range: &KeyRange) -> bool {

@@ -7,7 +7,9 @@
 mod engine;
 mod payloads;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+
+use kontiki_encryption::Key;
 
 pub use self::engine::engine;
 pub use self::payloads::payloads;
@@ -19,6 +21,14 @@ pub type OpenEngine = Box<dyn Fn() -> Arc<dyn Engine>>;
 
 /// Opens or reopens one payload store under test. Its segments must be at most 8 KiB.
 pub type OpenPayloads = Box<dyn Fn() -> Arc<dyn Payloads>>;
+
+/// Returns the key of the stores in this process's tests. They are encrypted if the environment
+/// variable `TEST_ENCRYPTED` is set.
+#[must_use]
+pub fn test_key() -> Option<Key> {
+    static KEY: LazyLock<Key> = LazyLock::new(Key::generate);
+    std::env::var_os("TEST_ENCRYPTED").map(|_| KEY.clone())
+}
 
 /// A deterministic pseudo-random number generator.
 struct SeededRng(u64);

@@ -26,13 +26,13 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kontiki_encryption::Key;
 
 pub use self::options::{InvalidOption, Options};
 pub use self::reader::SegmentReader;
 
 use self::cache::Evictions;
 use self::directory::Directory;
-use self::format::FRAME_HEADER_BYTES;
 use self::release::Releaser;
 use self::table::SegmentTable;
 use self::writer::Writer;
@@ -64,15 +64,15 @@ pub struct Files {
 impl Files {
     /// Opens the segment files in a directory, creating it if it is missing. Appends go to a new
     /// segment, never to an existing one. If the disk is full, that segment is created at the next
-    /// append.
+    /// append. With a `key`, all payloads are encrypted.
     ///
     /// # Errors
     /// I/O fails, the directory is already open, or the options are invalid. A corrupt segment does
     /// not fail the open, only reads from it.
-    pub fn open(directory: &Path, options: Options) -> Result<Self, Error> {
+    pub fn open(directory: &Path, options: Options, key: Option<Key>) -> Result<Self, Error> {
         let invalid = |e| std::io::Error::new(std::io::ErrorKind::InvalidInput, e);
         options.validate().map_err(|e| Error::io("validating options", invalid(e)))?;
-        let directory = Directory::open(directory, options.free_bytes_min)?;
+        let directory = Directory::open(directory, options.free_bytes_min, key)?;
         let ids = directory.list()?;
         let last = ids.last().copied().unwrap_or_default();
         let mut found = Vec::with_capacity(ids.len());
@@ -145,13 +145,16 @@ impl Files {
         Ok(())
     }
 
+    fn frame_bytes(&self, length: usize) -> u64 {
+        format::frame_bytes(length, self.directory.is_encrypted())
+    }
+
     fn read_frame(&self, at: PayloadLocation) -> Result<Bytes, Error> {
         let path = self.directory.path(at.segment);
         let what = || format!("payload at offset {} of {}", at.offset, path.display());
-        let length = FRAME_HEADER_BYTES + at.length as usize;
-        let end = u64::from(at.offset) + length as u64;
+        let end = u64::from(at.offset) + self.frame_bytes(at.length as usize);
         let file = self.table.file(&at, end, || File::open(&path), what)?;
-        reader::read_payload(&file, at, what)
+        reader::read_payload(&file, at, self.directory.key(), what)
     }
 
     fn remove_blocking(&self, id: SegmentId) -> Result<bool, Error> {
@@ -194,7 +197,7 @@ impl Payloads for Files {
         }
         let payloads: Vec<_> =
             payloads.iter().map(|payload| (payload.clone(), crc32c::crc32c(payload))).collect();
-        let bytes = payloads.iter().map(|(payload, _)| format::frame_bytes(payload.len())).sum();
+        let bytes = payloads.iter().map(|(payload, _)| self.frame_bytes(payload.len())).sum();
         let mut writer = self.writer();
         self.check_not_poisoned()?;
         let appended = writer.append(&self.directory, &self.table, &self.options, shard, &payloads);
@@ -217,7 +220,7 @@ impl Payloads for Files {
     }
 
     fn uncache(&self, locations: &[PayloadLocation]) {
-        let ranges = self.evictions.add(locations);
+        let ranges = self.evictions.add(locations, self.directory.is_encrypted());
         if !ranges.is_empty() {
             crate::blocking::run(|| cache::evict(&self.directory, &ranges));
         }

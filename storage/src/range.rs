@@ -5,6 +5,8 @@
 //! that differs, it sends the [digest of each row](row_digests). The target [removes](prune) its
 //! other rows, and then [inserts](insert) the missing ones.
 //!
+//! Incremental backups compare ranges with [the same hash](backup_digest).
+//!
 //! Keys in this module omit their [`Space`], which differs between replicas. Digests cover the
 //! length and checksum of a payload, so they neither read it nor reveal that it is damaged.
 
@@ -177,6 +179,41 @@ pub fn compare(
         0 => Comparison::Empty,
         _ => Comparison::Different,
     })
+}
+
+/// Returns the digest of a backup's part, `[hash][rows u64]`. The keys omit their [`Space`].
+pub fn backup_digest<'a>(
+    space: Space,
+    rows: impl Iterator<Item = (&'a Bytes, &'a Bytes)>,
+) -> Bytes {
+    let mut summarizer = Summarizer::new();
+    rows.for_each(|(row_key, value)| {
+        summarizer.add(&(key::with_space(space, row_key), value.clone()))
+    });
+    let Summary { digest, rows, .. } = summarizer.finish(Bytes::new());
+    [&digest[..], &rows.to_be_bytes()].concat().into()
+}
+
+/// Returns the size of the rows to back up in `range`, if they have this [`backup_digest`]. Stops
+/// once the range has more rows than the digest.
+///
+/// # Errors
+/// Storage errors.
+pub fn unchanged_bytes(
+    view: &dyn View,
+    space: Space,
+    mut range: KeyRange,
+    digest: &[u8],
+) -> Result<Option<u64>, Error> {
+    let Some((hash, rows)) = digest.split_last_chunk() else { return Ok(None) };
+    let mut summarizer = Summarizer::new();
+    while !range.is_empty() && summarizer.rows <= u64::from_be_bytes(*rows) {
+        let page = take_rows(view, space, &mut range, PRUNE_LIMIT)?;
+        let backed_up = page.iter().filter(|row| key::is_backed_up(key::strip_space(&row.0)));
+        backed_up.for_each(|row| summarizer.add(row));
+    }
+    let found = summarizer.finish(Bytes::new());
+    Ok((range.is_empty() && found.digest == hash).then_some(found.bytes))
 }
 
 /// Removes the rows that are not in `source`, which is ordered by key, from the start of `range`,

@@ -2,7 +2,8 @@
 
 use kontiki_client::v1::{BackupPart, BackupRow, BeginBackupResponse};
 
-use crate::create::{CreatedBackup, FILE_BYTES};
+use crate::copy::FILE_BYTES;
+use crate::create::CreatedBackup;
 use crate::draft::Draft;
 use crate::file::{self, FileBuilder, checksum};
 use crate::manifest::ShardFiles;
@@ -12,7 +13,7 @@ use crate::{Error, Target};
 const PART_BYTES: usize = 1 << 20;
 
 /// Writes a backup with the id, time and shards of `header`. `rows_of` returns the rows of a shard
-/// in key order. Reading and compressing them blocks the calling task.
+/// in key order. Reading them blocks the calling task.
 ///
 /// # Errors
 /// Reading a row failed, or the target cannot be written. The files are then deleted.
@@ -25,19 +26,16 @@ where
     E: From<Error>,
     R: Iterator<Item = Result<BackupRow, E>>,
 {
-    let draft = Draft::begin(target, header).await?;
+    let draft = Draft::begin(target, header, None).await?;
     let written = async {
         let mut shards = Vec::with_capacity(header.shards.len());
         for shard in header.shards.iter().map(|shard| shard.shard) {
             let (mut rows, mut files) = (rows_of(shard).fuse(), Vec::new());
             while let Some(builder) = next_file(&mut rows)? {
                 let path = file::path(&draft.name, shard, files.len());
-                let (bytes, file) =
-                    builder.pack().map_err(|reason| Error::Target(format!("{path}: {reason}")))?;
-                draft.put(path, bytes).await?;
-                files.push(file);
+                files.push(draft.write(path, builder).await?);
             }
-            shards.push(ShardFiles { shard, files });
+            shards.push(ShardFiles { shard, files, index: None });
         }
         Ok::<_, E>(shards)
     };

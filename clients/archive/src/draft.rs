@@ -3,6 +3,7 @@
 //! A marker file names the backup's cluster meanwhile, so that `prune` can recognize the files of a
 //! command that was killed.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -12,8 +13,10 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::create::{CreatedBackup, format_timestamp};
-use crate::manifest::{self, Manifest, ShardFiles};
+use crate::base;
+use crate::create::CreatedBackup;
+use crate::file::FileBuilder;
+use crate::manifest::{self, File, Manifest, Set, ShardFiles};
 use crate::{Error, Target};
 
 /// Maximum wait for a request whose result does not affect the backup.
@@ -28,24 +31,27 @@ pub(crate) fn marker_path(name: &str) -> String {
 
 /// The directory of a backup that has no manifest yet.
 pub(crate) struct Draft<'a> {
-    target: &'a Target,
+    pub(crate) target: &'a Target,
     header: &'a BeginBackupResponse,
     id: String,
+    set: Option<Set>,
     pub(crate) name: String,
     /// A canceled write can still create its file, so each runs as a task that can be awaited.
     writes: Mutex<JoinSet<()>>,
 }
 
 impl<'a> Draft<'a> {
-    /// Creates the directory of the backup with the id and time of `header`.
+    /// Creates the directory of the backup with the id and time of `header`. An incremental one
+    /// has a `set`.
     pub(crate) async fn begin(
         target: &'a Target,
         header: &'a BeginBackupResponse,
+        set: Option<Set>,
     ) -> Result<Self, Error> {
         let id: String = header.backup_id.iter().map(|byte| format!("{byte:02x}")).collect();
-        let name = format!("{}-{}", format_timestamp(header.time_ms), &id[..8.min(id.len())]);
-        let (_, marker) = Manifest::new(id.clone(), header, Vec::new()).seal();
-        let draft = Self { target, header, id, name, writes: Mutex::default() };
+        let marker = Manifest::new(id.clone(), header, Vec::new()).sign(set.clone(), None);
+        let (name, (_, marker)) = (marker.original_name(), marker.seal());
+        let draft = Self { target, header, id, set, name, writes: Mutex::default() };
         if let Err(error) = target.put(&marker_path(&draft.name), marker.into()).await {
             if target.is_directory() {
                 draft.discard().await;
@@ -55,8 +61,18 @@ impl<'a> Draft<'a> {
         Ok(draft)
     }
 
-    /// Writes one of the backup's files.
-    pub(crate) async fn put(&self, path: String, bytes: Bytes) -> Result<(), Error> {
+    /// Packs and writes one of the backup's files, and returns its manifest entry.
+    pub(crate) async fn write(&self, path: String, builder: FileBuilder) -> Result<File, Error> {
+        let key = self.target.key().cloned();
+        let packed = tokio::task::spawn_blocking(move || builder.pack(key.as_ref())).await;
+        let packed = packed.unwrap_or_else(|error| Err(error.to_string()));
+        let (bytes, file) = packed.map_err(|reason| Error::Target(format!("{path}: {reason}")))?;
+        self.put(path, bytes).await?;
+        self.target.progress().bytes.fetch_add(file.bytes, Ordering::Relaxed);
+        Ok(file)
+    }
+
+    async fn put(&self, path: String, bytes: Bytes) -> Result<(), Error> {
         let (target, (sender, result)) = (self.target.clone(), oneshot::channel());
         {
             let mut writes = self.writes.lock().unwrap_or_else(PoisonError::into_inner);
@@ -87,7 +103,8 @@ impl<'a> Draft<'a> {
 
     async fn commit(&self, shards: Vec<ShardFiles>) -> Result<Manifest, Error> {
         let (target, marker) = (self.target, marker_path(&self.name));
-        let (manifest, bytes) = Manifest::new(self.id.clone(), self.header, shards).seal();
+        let manifest = Manifest::new(self.id.clone(), self.header, shards);
+        let (manifest, bytes) = manifest.sign(self.set.clone(), target.key()).seal();
         target.sync().await?;
         // Ignore an error: the credentials may allow only writes.
         if let Ok(None) = target.get(&marker).await {
@@ -97,6 +114,7 @@ impl<'a> Draft<'a> {
         }
         target.put(&manifest::path(&self.name), bytes.into()).await?;
         target.sync().await?;
+        base::check_reused_files(target, &manifest).await?;
         // Best effort: if the manifest were lost, a valid marker would let `prune` delete the rest.
         if !matches!(timeout(BEST_EFFORT_TIMEOUT, target.delete(&marker)).await, Ok(Ok(()))) {
             let _ = timeout(BEST_EFFORT_TIMEOUT, target.put(&marker, Bytes::new())).await;
@@ -141,7 +159,7 @@ mod tests {
     async fn a_failed_backup_is_deleted_with_the_files_that_were_being_written() {
         let (_directory, target, header) = target();
         target.put("other/file", "rows".into()).await.unwrap();
-        let draft = Draft::begin(&target, &header).await.unwrap();
+        let draft = Draft::begin(&target, &header, None).await.unwrap();
         let path = |file| crate::file::path(&draft.name, 1, file);
         draft.put(path(0), "rows".into()).await.unwrap();
         assert!(draft.put(path(1), vec![0; 8 << 20].into()).now_or_never().is_none());
@@ -152,7 +170,7 @@ mod tests {
     #[tokio::test]
     async fn a_backup_whose_files_were_deleted_gets_no_manifest() {
         let (_directory, target, header) = target();
-        let draft = Draft::begin(&target, &header).await.unwrap();
+        let draft = Draft::begin(&target, &header, None).await.unwrap();
         target.delete(&marker_path(&draft.name)).await.unwrap();
         let error = draft.finish::<Error>(Ok(Vec::new())).await.unwrap_err();
         assert!(error.to_string().contains("was deleted while it was written"), "{error}");

@@ -20,6 +20,9 @@ pub enum Error {
     /// The backup or the target directory does not exist.
     #[error("{0}")]
     NotFound(String),
+    /// The given keys do not fit the backup.
+    #[error("{0}")]
+    Key(String),
     /// Files of the backup are missing or corrupt.
     #[error("backup is corrupt: {}", .0.join("; "))]
     Corrupt(Vec<String>),

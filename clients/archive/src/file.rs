@@ -1,9 +1,11 @@
 //! Backup file format: length-prefixed parts (row batches) of one shard, compressed with zstd.
+//! With a key, the result is [sealed](Key::seal).
 
 use std::fmt::Write as _;
 
 use bytes::{Bytes, BytesMut};
 use kontiki_client::v1::{BackupPart, BackupRow};
+use kontiki_encryption::{Key, Purpose};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
@@ -18,9 +20,13 @@ pub(crate) fn path(name: &str, shard: u32, file: usize) -> String {
     format!("{name}/shard-{shard}/{file:06}.zst")
 }
 
-/// Whether [`path`] names a shard's directory like this.
+pub(crate) fn index_path(name: &str, shard: u32) -> String {
+    format!("{name}/index/{shard:06}.zst")
+}
+
+/// Whether [`path`] or [`index_path`] names a directory like this.
 pub(crate) fn is_directory_name(name: &str) -> bool {
-    name.strip_prefix("shard-").is_some_and(|shard| shard.parse::<u32>().is_ok())
+    name == "index" || name.strip_prefix("shard-").is_some_and(|shard| shard.parse::<u32>().is_ok())
 }
 
 /// Whether [`path`] names a file like this, or it is the temporary file of an unfinished write.
@@ -68,30 +74,44 @@ impl FileBuilder {
         self.bytes.len()
     }
 
-    /// Compresses the parts and returns the file's bytes and its manifest entry. CPU-intensive.
-    pub(crate) fn pack(self) -> Result<(Bytes, File), String> {
+    /// Compresses and encrypts the parts, and returns the file's bytes and its manifest entry.
+    /// CPU-intensive.
+    pub(crate) fn pack(self, key: Option<&Key>) -> Result<(Bytes, File), String> {
         let Self { parts, rows, bytes } = self;
-        let packed =
+        let mut packed =
             zstd::bulk::compress(&bytes, COMPRESSION_LEVEL).map_err(|error| error.to_string())?;
+        if let Some(key) = key {
+            key.seal(Purpose::BackupFile, &mut packed);
+        }
         let file = File {
             parts,
             rows,
             bytes: packed.len() as u64,
             expanded_bytes: bytes.len() as u64,
             sha256: hex_digest(&packed),
+            reused: None,
         };
         Ok((packed.into(), file))
     }
 }
 
 /// Verifies a file against its manifest entry and decodes its parts. CPU-intensive.
-pub(crate) fn unpack(packed: &[u8], file: &File) -> Result<Vec<BackupPart>, String> {
+pub(crate) fn unpack(
+    packed: Bytes,
+    file: &File,
+    key: Option<&Key>,
+) -> Result<Vec<BackupPart>, String> {
     if packed.len() as u64 != file.bytes {
         return Err(format!("size is {} bytes, expected {}", packed.len(), file.bytes));
     }
-    if hex_digest(packed) != file.sha256 {
+    if hex_digest(&packed) != file.sha256 {
         return Err("checksum mismatch".to_owned());
     }
+    let mut packed = Vec::from(packed);
+    let packed = match key {
+        Some(key) => key.open(Purpose::BackupFile, &mut packed).ok_or("decryption failed")?,
+        None => &packed,
+    };
     let expanded = usize::try_from(file.expanded_bytes.min(EXPANDED_BYTES_MAX));
     let expanded = expanded.map_err(|error| error.to_string())?;
     let bytes = zstd::bulk::decompress(packed, expanded).map_err(|error| error.to_string())?;
@@ -128,24 +148,28 @@ mod tests {
         let parts = [part(1), part(2)];
         let mut builder = FileBuilder::default();
         parts.iter().for_each(|part| builder.push(part));
-        let (packed, file) = builder.pack().expect("test data is small");
+        let (packed, file) = builder.pack(None).expect("test data is small");
         assert_eq!((file.parts, file.rows), (2, 6));
         assert!(file.expanded_bytes > 15_000 && file.bytes < 1_000, "{file:?}");
-        assert_eq!(unpack(&packed, &file).expect("the file is intact"), parts);
+        assert_eq!(unpack(packed.clone(), &file, None).expect("the file is intact"), parts);
         for at in [0, packed.len() / 2, packed.len() - 1] {
             let mut corrupt = packed.to_vec();
             corrupt[at] ^= 1;
-            assert_eq!(unpack(&corrupt, &file), Err("checksum mismatch".to_owned()));
+            assert_eq!(unpack(corrupt.into(), &file, None), Err("checksum mismatch".to_owned()));
         }
-        assert!(unpack(&packed[1..], &file).expect_err("truncated").contains("bytes, expected"));
+        assert!(
+            unpack(packed.slice(1..), &file, None)
+                .expect_err("truncated")
+                .contains("bytes, expected")
+        );
     }
 
     #[test]
     fn a_part_corrupted_before_packing_is_detected() {
         let mut builder = FileBuilder::default();
         builder.push(&BackupPart { crc: 5, ..part(1) });
-        let (packed, file) = builder.pack().expect("test data is small");
-        let reason = unpack(&packed, &file).expect_err("the part's CRC is wrong");
+        let (packed, file) = builder.pack(None).expect("test data is small");
+        let reason = unpack(packed, &file, None).expect_err("the part's CRC is wrong");
         assert_eq!(reason, "checksum mismatch in part 0");
     }
 }

@@ -6,7 +6,12 @@
 //! | `bucket`, `variables` | configure the S3 client from a URL and the `AWS_` variables |
 //! | `retry` | repeats requests while the store throttles or is unreachable |
 //! | `manifest` | lists a backup's files; written last, so it marks the backup as complete |
-//! | `file` | parts of a shard in one file, compressed, with its checksum |
+//! | `file` | parts of a shard in one file, compressed and encrypted, with its checksum |
+//! | `index` | the key range and digest of each part, which the next incremental backup compares |
+//! | `base` | selects the backup that an incremental one builds on, and checks its files |
+//! | `copy` | copies one shard from the cluster, and reuses the unchanged parts of the base |
+//! | `reader` | authenticates a backup, and reads its files |
+//! | `progress` | counters for a progress display |
 //! | `draft` | a backup that is being written: completes it, or deletes it after a failure |
 //! | `listing` | lists the backups in a target and selects the newest |
 //! | `create`, `verify`, `restore`, `prune` | the operations on backups |
@@ -16,19 +21,26 @@
 //! TARGET/20261224T180000Z-0a1b2c3d/manifest.json
 //!                                 /shard-0/000000.zst, 000001.zst, ...
 //!                                 /shard-1/...
+//!                                 /index/000001.zst, ...
+//! TARGET/20261224T190000Z-4e5f6a7b-from-0a1b2c3d/...    an incremental backup
 //! ```
 //!
 //! Rows are opaque to this crate: nodes export and import them through `kontiki.v1.Backup`.
 
 mod assemble;
+mod base;
 mod bucket;
+mod copy;
 mod create;
 mod draft;
 mod error;
 mod file;
+mod index;
 mod listing;
 mod manifest;
+mod progress;
 mod prune;
+mod reader;
 mod restore;
 mod retry;
 mod target;
@@ -36,10 +48,11 @@ mod variables;
 mod verify;
 
 pub use self::assemble::assemble;
-pub use self::create::{CreatedBackup, create, record};
+pub use self::create::{CreatedBackup, create, create_incremental, record};
 pub use self::error::Error;
 pub use self::listing::{BackupState, ListedBackup, NewestBackup, list, newest};
 pub use self::manifest::Manifest;
+pub use self::progress::Progress;
 pub use self::prune::{PruneReport, prune};
 pub use self::restore::restore;
 pub use self::target::Target;

@@ -3,8 +3,7 @@
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
-use crate::create::format_timestamp;
-use crate::manifest::path;
+use crate::manifest::{format_timestamp, path};
 use crate::{Error, Manifest, Target};
 
 /// Number of manifests that are read concurrently.
@@ -23,6 +22,7 @@ pub struct ListedBackup {
 
 /// State of a backup, judged by its manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most backups are complete")]
 pub enum BackupState {
     /// The manifest is valid. The other files have not been checked.
     Complete(Manifest),
@@ -45,18 +45,18 @@ pub struct NewestBackup {
     pub incomplete: Vec<String>,
 }
 
-impl ListedBackup {
-    /// Returns the timestamp prefix of the name, if the name has the format that `create` uses.
-    fn timestamp_in_name(&self) -> Option<&str> {
-        let time = self.name.get(..16)?;
-        let is_valid = |(at, byte): (usize, u8)| match at {
-            8 => byte == b'T',
-            15 => byte == b'Z',
-            _ => byte.is_ascii_digit(),
-        };
-        time.bytes().enumerate().all(is_valid).then_some(time)
-    }
+/// Returns the timestamp prefix of a name, if the name has the format that `create` uses.
+fn timestamp_in_name(name: &str) -> Option<&str> {
+    let time = name.get(..16)?;
+    let is_valid = |(at, byte): (usize, u8)| match at {
+        8 => byte == b'T',
+        15 => byte == b'Z',
+        _ => byte.is_ascii_digit(),
+    };
+    time.bytes().enumerate().all(is_valid).then_some(time)
+}
 
+impl ListedBackup {
     /// Returns the key that sorts backups by time. It uses the manifest's time, because directory
     /// names are less precise and can change. Without a valid manifest, it uses the time in the
     /// name, or else sorts last.
@@ -66,18 +66,32 @@ impl ListedBackup {
                 (format_timestamp(manifest.time_ms), manifest.time_ms)
             }
             BackupState::Incomplete | BackupState::Corrupt(_) => {
-                (self.timestamp_in_name().unwrap_or("~").to_owned(), i64::MAX)
+                (timestamp_in_name(&self.name).unwrap_or("~").to_owned(), i64::MAX)
             }
         }
     }
 }
 
+/// Checks that a manifest is genuine and in its place, if the target has its key.
+fn authenticate(target: &Target, name: &str, manifest: Manifest) -> Result<Manifest, String> {
+    let keys = target.keys.as_ref().zip(manifest.key_id.as_ref());
+    let Some(key) = keys.and_then(|(keys, id)| keys.find(id)) else { return Ok(manifest) };
+    if !manifest.is_signed_by(key) {
+        return Err("changed by someone without the key".to_owned());
+    }
+    let original = manifest.original_name();
+    if timestamp_in_name(name).is_some() && !name.starts_with(&original) {
+        return Err(format!("belongs to backup {original}"));
+    }
+    Ok(manifest)
+}
+
 async fn inspect_backup(target: &Target, name: String) -> Result<ListedBackup, Error> {
     let state = match target.get(&path(&name)).await {
         Ok(None) => BackupState::Incomplete,
-        Ok(Some(bytes)) => {
-            Manifest::read(&bytes).map_or_else(BackupState::Corrupt, BackupState::Complete)
-        }
+        Ok(Some(bytes)) => Manifest::read(&bytes)
+            .and_then(|manifest| authenticate(target, &name, manifest))
+            .map_or_else(BackupState::Corrupt, BackupState::Complete),
         // An outage says nothing about the backup, so it must not suggest using an older one.
         Err(error) if error.is_store_unavailable() => return Err(error),
         Err(error) => BackupState::Corrupt(format!("read failed: {error}")),
@@ -86,12 +100,19 @@ async fn inspect_backup(target: &Target, name: String) -> Result<ListedBackup, E
 }
 
 /// Lists all backups in a directory or bucket, oldest first, including incomplete and corrupt ones.
+/// Their manifests have totals instead of files.
 ///
 /// # Errors
 /// The target can't be listed.
 pub async fn list(target: &Target) -> Result<Vec<ListedBackup>, Error> {
     let names = target.list_directories().await?.into_iter().filter(|name| name != LOST_AND_FOUND);
-    let inspected = stream::iter(names).map(|name| inspect_backup(target, name));
+    let inspected = stream::iter(names).map(|name| async {
+        let mut backup = inspect_backup(target, name).await?;
+        if let BackupState::Complete(manifest) = backup.state {
+            backup.state = BackupState::Complete(manifest.without_files());
+        }
+        Ok::<_, Error>(backup)
+    });
     let mut all: Vec<ListedBackup> = inspected.buffered(READ_CONCURRENCY).try_collect().await?;
     all.sort_by_cached_key(ListedBackup::sort_key);
     Ok(all)
@@ -105,7 +126,7 @@ pub async fn newest(target: &Target) -> Result<NewestBackup, Error> {
     let mut all = list(target).await?;
     let mut incomplete = Vec::new();
     while let Some(last) = all.pop() {
-        let is_named_as_backup = last.timestamp_in_name().is_some();
+        let is_named_as_backup = timestamp_in_name(&last.name).is_some();
         let ListedBackup { name, state } = last;
         match state {
             BackupState::Complete(manifest) => {
@@ -128,10 +149,11 @@ pub async fn newest(target: &Target) -> Result<NewestBackup, Error> {
     Err(Error::NotFound(format!("{target} has no backups")))
 }
 
-/// Returns the named backup, or the newest one if `name` is `None`.
+/// Returns the named backup, or the newest one if `name` is `None`, with its whole manifest.
 pub(crate) async fn find(target: &Target, name: Option<&str>) -> Result<(String, Manifest), Error> {
-    let Some(name) = name else {
-        return newest(target).await.map(|newest| (newest.name, newest.manifest));
+    let name = &match name {
+        Some(name) => name.to_owned(),
+        None => newest(target).await?.name,
     };
     match inspect_backup(target, name.to_owned()).await?.state {
         BackupState::Complete(manifest) => Ok((name.to_owned(), manifest)),

@@ -2,13 +2,19 @@
 //!
 //! The manifest is deleted first. A backup therefore never appears complete while files are
 //! missing, and it stays intact if its manifest, whose lock expires last, cannot be deleted.
+//!
+//! A backup stays while a later one of its set exists, because that may need its files. Backups are
+//! therefore deleted from the newest to the oldest.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
-use crate::create::format_timestamp;
+use bytes::Bytes;
+
 use crate::draft::marker_path;
+use crate::listing::find;
 use crate::{BackupState, CreatedBackup, Error, ListedBackup, Manifest, Target};
-use crate::{file, list, manifest};
+use crate::{list, manifest};
 
 /// Time without a write after which an unfinished backup counts as abandoned, in seconds.
 const ABANDONED_S: i64 = 24 * 3_600;
@@ -18,6 +24,8 @@ const ABANDONED_S: i64 = 24 * 3_600;
 pub struct PruneReport {
     /// Names of the deleted backups, oldest first.
     pub deleted: Vec<String>,
+    /// Names of the expired backups that stay because a later one builds on them, oldest first.
+    pub needed: Vec<String>,
     /// The failures, such as locked objects. The next call tries these backups again.
     pub errors: Vec<Error>,
 }
@@ -43,16 +51,25 @@ enum Progress {
 /// also deletes unfinished backups that nothing has written to for a day.
 ///
 /// It neither counts nor deletes backups that are newer than `created`, belong to another cluster,
-/// were renamed, or have a damaged or lost manifest.
+/// were renamed, or have a damaged or lost manifest. It keeps the backups that any remaining one
+/// builds on.
 pub async fn prune(target: &Target, created: &CreatedBackup, keep: NonZeroUsize) -> PruneReport {
     let mut report = PruneReport::default();
-    let expired = match expired(target, created, keep).await {
-        Ok(expired) => expired,
+    let (expired, mut remaining) = match expired(target, created, keep).await {
+        Ok(found) => found,
         Err(error) => return PruneReport { errors: vec![error], ..report },
     };
     for backup in expired {
-        match delete(target, &backup).await {
-            Ok(()) => report.deleted.push(backup.name),
+        let (set, time_ms) = (backup.manifest.own_set().backup_id, backup.manifest.time_ms);
+        let is_complete = backup.progress == Progress::Complete;
+        let is_needed = is_complete && remaining.get(&set).is_some_and(|newest| *newest > time_ms);
+        let deleted = if is_needed { Ok(false) } else { delete(target, &backup).await };
+        if is_complete && !matches!(deleted, Ok(true)) {
+            record_remaining(&mut remaining, &backup.manifest);
+        }
+        match deleted {
+            Ok(true) => report.deleted.push(backup.name),
+            Ok(false) => report.needed.push(backup.name),
             Err(error) => {
                 // Each further backup would wait for the whole retry period again.
                 let is_unavailable = error.is_store_unavailable();
@@ -63,7 +80,19 @@ pub async fn prune(target: &Target, created: &CreatedBackup, keep: NonZeroUsize)
             }
         }
     }
+    report.deleted.sort();
+    report.needed.sort();
     report
+}
+
+/// The time of the newest remaining incremental backup of each set, by the set's id.
+type Remaining = BTreeMap<String, i64>;
+
+fn record_remaining(remaining: &mut Remaining, backup: &Manifest) {
+    if let Some(set) = &backup.set {
+        let newest = remaining.entry(set.backup_id.clone()).or_insert(backup.time_ms);
+        *newest = backup.time_ms.max(*newest);
+    }
 }
 
 /// The copy of the manifest that identifies a partly deleted backup.
@@ -71,13 +100,14 @@ fn remainder_path(name: &str) -> String {
     format!("{name}/deleting.json")
 }
 
-/// Returns the backups to delete: partly deleted and abandoned ones, then the oldest complete ones.
+/// Returns the backups to delete: partly deleted and abandoned ones, then complete ones from the
+/// newest on. Also returns which complete ones remain.
 async fn expired(
     target: &Target,
     created: &CreatedBackup,
     keep: NonZeroUsize,
-) -> Result<Vec<Candidate>, Error> {
-    let (mut expired, mut complete) = (Vec::new(), Vec::new());
+) -> Result<(Vec<Candidate>, Remaining), Error> {
+    let (mut expired, mut complete, mut remaining) = (Vec::new(), Vec::new(), Remaining::new());
     for ListedBackup { name, state } in list(target).await? {
         let (manifest, progress) = match state {
             BackupState::Complete(manifest) => (manifest, Progress::Complete),
@@ -89,21 +119,44 @@ async fn expired(
             },
             BackupState::Corrupt(_) => continue,
         };
-        let id = manifest.backup_id.get(..8).unwrap_or_default();
         if manifest.cluster_id == created.manifest.cluster_id
             && manifest.time_ms < created.manifest.time_ms
-            && name == format!("{}-{id}", format_timestamp(manifest.time_ms))
+            && name == manifest.original_name()
         {
             if progress == Progress::Unfinished && !is_abandoned(target, &name, created).await? {
                 continue;
             }
             let backups = if progress == Progress::Complete { &mut complete } else { &mut expired };
             backups.push(Candidate { name, manifest, progress });
+        } else if progress == Progress::Complete {
+            record_remaining(&mut remaining, &manifest);
         }
     }
-    complete.truncate(complete.len().saturating_sub(keep.get() - 1));
-    expired.append(&mut complete);
-    Ok(expired)
+    let newest = complete.split_off(complete.len().saturating_sub(keep.get() - 1));
+    for backup in newest {
+        record_remaining(&mut remaining, &backup.manifest);
+    }
+    expired.extend(complete.into_iter().rev());
+    Ok((expired, remaining))
+}
+
+/// Whether a later backup of the set exists now, even an unfinished or damaged one.
+async fn has_successor(target: &Target, backup: &Manifest) -> Result<bool, Error> {
+    let (suffix, own) = (backup.own_set().suffix(), backup.original_name());
+    for name in target.list_directories().await?.into_iter().rev() {
+        // Names are ordered by whole seconds.
+        if !name.ends_with(&suffix) || name == own || name.get(..16) < own.get(..16) {
+            continue;
+        }
+        // The marker is removed after the manifest is written, so it must be read first.
+        for path in [marker_path(&name), manifest::path(&name)] {
+            let Some(bytes) = target.get(&path).await? else { continue };
+            if !Manifest::read(&bytes).is_ok_and(|it| it.time_ms <= backup.time_ms) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Reads the file that identifies a backup without a manifest, if there is one.
@@ -124,44 +177,53 @@ async fn is_abandoned(target: &Target, name: &str, created: &CreatedBackup) -> R
     Ok(times.is_some_and(|(now_s, modified_s)| now_s - modified_s > ABANDONED_S))
 }
 
-async fn delete(target: &Target, backup: &Candidate) -> Result<(), Error> {
+/// Returns false if the backup stays, because a later one builds on it.
+async fn delete(target: &Target, backup: &Candidate) -> Result<bool, Error> {
     let remainder = remainder_path(&backup.name);
     match backup.progress {
         Progress::Unfinished => {
             // Remove the marker first, so that a suspended command cannot complete the backup.
             target.put(&remainder, backup.manifest.clone().seal().1.into()).await?;
-            delete_files(target, backup).await?;
-            return target.delete(&remainder).await;
+            delete_files(target, &backup.name, &backup.manifest).await?;
+            return target.delete(&remainder).await.map(|()| true);
         }
         Progress::PartlyDeleted => {
-            delete_files(target, backup).await?;
-            return target.delete(&remainder).await;
+            delete_files(target, &backup.name, &backup.manifest).await?;
+            return target.delete(&remainder).await.map(|()| true);
         }
         Progress::Complete => {}
     }
+    if has_successor(target, &backup.manifest).await? {
+        return Ok(false);
+    }
+    let (_, manifest) = find(target, Some(&backup.name)).await?;
+    let bytes = Bytes::from(manifest.clone().seal().1);
     target.delete(&manifest::path(&backup.name)).await?;
     target.sync().await?;
-    let deleted = delete_files(target, backup).await;
-    if deleted.is_err() {
-        // Best effort: without this file, the rest is left like an interrupted backup.
-        let _ = target.put(&remainder, backup.manifest.clone().seal().1.into()).await;
+    // An incremental backup may have chosen this base meanwhile.
+    let is_needed = has_successor(target, &manifest).await;
+    if !matches!(is_needed, Ok(false)) {
+        target.put(&manifest::path(&backup.name), bytes).await?;
+        target.sync().await?;
+        return is_needed.map(|_| false);
     }
-    deleted
+    // Best effort, because the store may be full: without this file, the rest of an interrupted
+    // deletion is left like an interrupted backup.
+    let _ = target.put(&remainder, bytes).await;
+    delete_files(target, &backup.name, &manifest).await?;
+    target.delete(&remainder).await.map(|()| true)
 }
 
-/// Deletes a backup's marker and data files, and no others.
-async fn delete_files(target: &Target, backup: &Candidate) -> Result<(), Error> {
-    target.delete(&marker_path(&backup.name)).await?;
+/// Deletes a backup's marker and its own data files, and no others.
+async fn delete_files(target: &Target, name: &str, manifest: &Manifest) -> Result<(), Error> {
+    target.delete(&marker_path(name)).await?;
     // The marker of an unfinished backup lists no files.
-    if backup.manifest.shards.is_empty() {
-        return target.delete_data_files(&backup.name).await;
+    if manifest.shards.is_empty() {
+        return target.delete_data_files(name).await;
     }
-    let mut paths = Vec::new();
-    for shard in &backup.manifest.shards {
-        let path = |number| file::path(&backup.name, shard.shard, number);
-        paths.extend((0..shard.files.len()).map(path));
-    }
-    target.delete_all(paths).await
+    let mut files = manifest.files(name);
+    files.retain(|_, file| file.reused.is_none());
+    target.delete_all(files.into_keys().collect()).await
 }
 
 #[cfg(test)]

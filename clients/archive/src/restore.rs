@@ -1,28 +1,40 @@
 //! Restores a backup into a new cluster.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::{Admin, v1};
 
-use crate::listing::find;
 use crate::manifest::ShardFiles;
-use crate::verify::read;
-use crate::{Error, Manifest, SHARD_CONCURRENCY, Target, file};
+use crate::reader::Reader;
+use crate::{Error, Manifest, Progress, SHARD_CONCURRENCY, Target, file};
 
 /// Restores the named backup, or the newest one. Clients of the cluster see none of the data until
 /// this returns. Calling it again resumes an interrupted restore.
 ///
 /// # Errors
-/// The cluster is not new or is incompatible with the backup, a file is corrupt, or the cluster or
-/// target is unreachable.
+/// The cluster is not new or is incompatible with the backup, the keys do not fit, a file is
+/// corrupt, or the cluster or target is unreachable.
 pub async fn restore(
     admin: &Admin,
     target: &Target,
     name: Option<&str>,
 ) -> Result<(String, Manifest), Error> {
-    let (name, manifest) = find(target, name).await?;
+    // Check the key first, because beginning the restore ties the cluster to this backup.
+    let reader = Reader::open(target, name).await?;
+    let (name, manifest, progress) = (&reader.name, &reader.manifest, target.progress());
+    progress.total_bytes.store(manifest.bytes(), Ordering::Relaxed);
+    for shard in &manifest.shards {
+        if let Some(index) = &shard.index {
+            // A restore needs no index, but any change of an encrypted backup must be reported.
+            if manifest.key_id.is_some() {
+                reader.read(&file::index_path(name, shard.shard), index).await?;
+            }
+            progress.bytes.fetch_add(index.bytes, Ordering::Relaxed);
+        }
+    }
     let backup_id = parse_backup_id(&manifest.backup_id)
         .ok_or_else(|| Error::Corrupt(vec![format!("{name}: invalid backup id")]))?;
     let shard_count = manifest.shards.iter().filter(|shard| shard.shard > 0).count();
@@ -34,7 +46,7 @@ pub async fn restore(
     let response = admin.begin_restore(request).await?;
     let restored: BTreeMap<u32, v1::RestoredShard> =
         response.shards.into_iter().map(|shard| (shard.shard, shard)).collect();
-    let restorer = ShardRestorer { admin, target, name: &name, backup_id: &backup_id };
+    let restorer = ShardRestorer { admin, reader: &reader, progress, backup_id: &backup_id };
     let uploads = stream::iter(&manifest.shards).map(|shard| {
         let restored = restored.get(&shard.shard).map_or(0, |restored| restored.parts);
         restorer.upload(shard, restored)
@@ -47,7 +59,7 @@ pub async fn restore(
     };
     let shards = manifest.shards.iter().map(shard).collect();
     admin.finish_restore(v1::FinishRestoreRequest { backup_id, shards }).await?;
-    Ok((name, manifest))
+    Ok((reader.name, reader.manifest))
 }
 
 /// Parses a 16-byte backup id from the manifest's 32 hexadecimal digits.
@@ -58,28 +70,42 @@ fn parse_backup_id(text: &str) -> Option<Bytes> {
 
 struct ShardRestorer<'a> {
     admin: &'a Admin,
-    target: &'a Target,
-    name: &'a str,
+    reader: &'a Reader<'a>,
+    progress: &'a Progress,
     backup_id: &'a Bytes,
 }
 
 impl ShardRestorer<'_> {
     /// Uploads the parts of a shard that the cluster has not restored yet.
     async fn upload(&self, shard: &ShardFiles, restored: u64) -> Result<(), Error> {
-        let mut first = 0;
-        for (number, file) in shard.files.iter().enumerate() {
-            let next = first + file.parts;
+        let files = Vec::from_iter(shard.located(&self.reader.name));
+        let last_uses: BTreeMap<_, _> =
+            files.iter().enumerate().map(|(at, it)| ((it.0, it.1), at)).collect();
+        // Newer files interrupt an older one, so it is kept instead of being downloaded again.
+        let (mut kept, mut first) = (None, 0);
+        for (at, (backup, number, file)) in files.into_iter().enumerate() {
+            let (used, source) = (file.used_parts(), (backup, number));
+            let next = first + used.end.saturating_sub(used.start);
             if next > restored {
-                let path = file::path(self.name, shard.shard, number);
-                let parts = read(self.target, path, file).await?;
-                for (part, v1::BackupPart { rows, crc, .. }) in (first..).zip(parts) {
-                    let backup_id = self.backup_id.clone();
-                    let shard = shard.shard;
-                    let request = v1::RestorePartRequest { backup_id, shard, part, rows, crc };
-                    if part >= restored {
-                        self.admin.restore_part(request).await?;
+                let parts = match kept.take_if(|(it, _)| *it == source) {
+                    Some((_, parts)) => parts,
+                    None => {
+                        self.reader.read(&file::path(backup, shard.shard, number), file).await?
                     }
+                };
+                let own = (0..).zip(&parts).filter(|(number, _)| used.contains(number));
+                for (part, (_, it)) in (first..).zip(own).filter(|(part, _)| *part >= restored) {
+                    let (backup_id, shard) = (self.backup_id.clone(), shard.shard);
+                    let (rows, crc) = (it.rows.clone(), it.crc);
+                    let request = v1::RestorePartRequest { backup_id, shard, part, rows, crc };
+                    self.admin.restore_part(request).await?;
                 }
+                if last_uses[&source] > at {
+                    kept = Some((source, parts));
+                }
+            }
+            if last_uses[&source] == at {
+                self.progress.bytes.fetch_add(file.bytes, Ordering::Relaxed);
             }
             first = next;
         }

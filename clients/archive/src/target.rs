@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use kontiki_encryption::{Key, KeyFile};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 
 use crate::bucket::{self, KEY_BYTES_MAX};
 use crate::retry::Retry;
-use crate::{Error, file, variables};
+use crate::{Error, Progress, file, variables};
 
 /// Number of objects that are deleted concurrently.
 const DELETE_CONCURRENCY: usize = 8;
@@ -25,6 +26,10 @@ pub struct Target {
     location: String,
     /// The backup directory, whose writes must be synced explicitly. `None` for a bucket.
     directory: Option<PathBuf>,
+    pub(crate) keys: Option<KeyFile>,
+    /// Whether an unencrypted backup is read although there are keys.
+    pub(crate) allows_unencrypted: bool,
+    progress: Arc<Progress>,
 }
 
 impl fmt::Debug for Target {
@@ -61,7 +66,32 @@ impl Target {
     }
 
     fn new(store: impl ObjectStore, location: String, directory: Option<PathBuf>) -> Self {
-        Self { store: Arc::new(store), retry: Arc::default(), location, directory }
+        let (store, retry, progress) = (Arc::new(store), Arc::default(), Arc::default());
+        Self { store, retry, location, directory, keys: None, allows_unencrypted: false, progress }
+    }
+
+    /// Encrypts new backups with the first of `keys`, and reads only backups of one of them.
+    #[must_use]
+    pub fn with_keys(self, keys: Option<KeyFile>) -> Self {
+        Self { keys, ..self }
+    }
+
+    /// Sets whether unencrypted backups are read despite [keys](Self::with_keys). Anyone who can
+    /// write to the store can forge those.
+    #[must_use]
+    pub fn with_unencrypted_allowed(self, allows_unencrypted: bool) -> Self {
+        Self { allows_unencrypted, ..self }
+    }
+
+    /// Returns the counters of the operation that uses this target.
+    #[must_use]
+    pub fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    /// Returns the key of new backups.
+    pub(crate) fn key(&self) -> Option<&Key> {
+        self.keys.as_ref().map(KeyFile::primary)
     }
 
     fn directory(directory: &LocalPath, create: bool) -> Result<Self, Error> {
@@ -149,7 +179,8 @@ impl Target {
         Ok(self.objects(name).await?.iter().map(|object| object.last_modified.timestamp()).max())
     }
 
-    async fn objects(&self, name: &str) -> Result<Vec<ObjectMeta>, Error> {
+    /// Lists the files in a top-level directory.
+    pub(crate) async fn objects(&self, name: &str) -> Result<Vec<ObjectMeta>, Error> {
         let prefix = &Path::from(name);
         let listed = self.retry.run(|| self.store.list(Some(prefix)).try_collect()).await;
         listed.map_err(self.store_error(name))

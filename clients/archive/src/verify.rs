@@ -1,25 +1,26 @@
 //! Reads a whole backup and reports its corrupt files.
 
+use std::sync::atomic::Ordering;
+
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use kontiki_client::v1::BackupPart;
 
-use crate::listing::find;
-use crate::manifest::File;
-use crate::{Error, Manifest, SHARD_CONCURRENCY, Target, file};
+use crate::reader::Reader;
+use crate::{Error, Manifest, SHARD_CONCURRENCY, Target};
 
-/// Reads and verifies every file of the named backup, or of the newest one.
+/// Reads and verifies every file that the named backup, or the newest one, needs.
 ///
 /// # Errors
-/// Files are corrupt or missing (the error lists all of them), or the target can't be read.
+/// Files are corrupt or missing (the error lists all of them), the keys do not fit, or the target
+/// can't be read.
 pub async fn verify(target: &Target, name: Option<&str>) -> Result<(String, Manifest), Error> {
-    let (name, manifest) = find(target, name).await?;
-    let files = manifest.shards.iter().flat_map(|shard| {
-        shard.files.iter().enumerate().map(|(number, file)| (shard.shard, number, file))
-    });
-    let read = stream::iter(files).map(|(shard, number, file)| {
-        let path = file::path(&name, shard, number);
+    let reader = Reader::open(target, name).await?;
+    target.progress().total_bytes.store(reader.manifest.bytes(), Ordering::Relaxed);
+    let read = stream::iter(reader.manifest.files(&reader.name)).map(|(path, file)| {
+        let reader = &reader;
         async move {
-            match read(target, path, file).await {
+            let read = reader.read(&path, file).await;
+            target.progress().bytes.fetch_add(file.bytes, Ordering::Relaxed);
+            match read {
                 Ok(_) => Ok(Vec::new()),
                 Err(Error::Corrupt(problems)) => Ok(problems),
                 Err(other) => Err(other),
@@ -28,20 +29,9 @@ pub async fn verify(target: &Target, name: Option<&str>) -> Result<(String, Mani
     });
     let corrupt: Vec<Vec<String>> = read.buffered(SHARD_CONCURRENCY).try_collect().await?;
     let corrupt: Vec<String> = corrupt.into_iter().flatten().collect();
-    if corrupt.is_empty() { Ok((name, manifest)) } else { Err(Error::Corrupt(corrupt)) }
-}
-
-/// Downloads and verifies one backup file, and returns the batches of rows in it.
-pub(crate) async fn read(
-    target: &Target,
-    path: String,
-    file: &File,
-) -> Result<Vec<BackupPart>, Error> {
-    let corrupt = |reason: String| Error::Corrupt(vec![format!("{path}: {reason}")]);
-    let Some(packed) = target.get(&path).await? else {
-        return Err(corrupt("file is missing".to_owned()));
-    };
-    let file = file.clone();
-    let unpacked = tokio::task::spawn_blocking(move || file::unpack(&packed, &file)).await;
-    unpacked.unwrap_or_else(|error| Err(error.to_string())).map_err(corrupt)
+    if corrupt.is_empty() {
+        Ok((reader.name, reader.manifest))
+    } else {
+        Err(Error::Corrupt(corrupt))
+    }
 }

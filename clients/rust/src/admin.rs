@@ -2,6 +2,7 @@
 
 use kontiki_proto::{latest, v1};
 use latest::access_client::AccessClient as LatestAccessClient;
+use latest::backup_client::BackupClient as LatestBackupClient;
 use latest::cluster_client::ClusterClient as LatestClusterClient;
 use latest::feeds_client::FeedsClient as LatestFeedsClient;
 use latest::log_client::LogClient as LatestLogClient;
@@ -405,6 +406,40 @@ impl BackupParts {
     /// # Errors
     /// Returns an error if the connection breaks or the node fails to read the backup.
     pub async fn next(&mut self) -> Result<Option<v1::BackupPart>, Error> {
+        self.0.message().await.map_err(|status| Error::from_status(&status, "the node"))
+    }
+}
+
+impl LatestAdmin {
+    /// Like [`Admin::read_backup`], and can skip the rows that an earlier backup has.
+    ///
+    /// # Errors
+    /// Returns an error if the node rejects the request or is unreachable.
+    pub async fn read_backup(
+        &self,
+        request: latest::ReadBackupRequest,
+    ) -> Result<LatestBackupParts, Error> {
+        let bytes_max = self.client.options().message_bytes_max;
+        let read = |channel, mut request: tonic::Request<latest::ReadBackupRequest>| async move {
+            // No timeout: reading a shard can take arbitrarily long.
+            request.metadata_mut().remove("grpc-timeout");
+            let mut backups = LatestBackupClient::new(channel).max_decoding_message_size(bytes_max);
+            backups.read_backup(request).await
+        };
+        self.client.call(RetryPolicy::Always, request, read).await.map(LatestBackupParts)
+    }
+}
+
+/// Like [`BackupParts`], returned by [`LatestAdmin::read_backup`].
+#[derive(Debug)]
+pub struct LatestBackupParts(tonic::Streaming<latest::BackupPart>);
+
+impl LatestBackupParts {
+    /// See [`BackupParts::next`].
+    ///
+    /// # Errors
+    /// Returns an error if the connection breaks or the node fails to read the backup.
+    pub async fn next(&mut self) -> Result<Option<latest::BackupPart>, Error> {
         self.0.message().await.map_err(|status| Error::from_status(&status, "the node"))
     }
 }

@@ -44,7 +44,7 @@ mod tracking;
 pub mod transactions;
 mod worker;
 
-pub use admin::{Admin, BackupParts, LatestAdmin};
+pub use admin::{Admin, BackupParts, LatestAdmin, LatestBackupParts};
 // Shared with `kontiki-archive`; not part of the supported API.
 #[doc(hidden)]
 pub use backoff::Backoff;

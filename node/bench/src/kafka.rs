@@ -73,7 +73,7 @@ enum KafkaWorkload {
 pub async fn run(args: &BenchArgs, params: &KafkaArgs) -> anyhow::Result<Vec<Report>> {
     anyhow::ensure!(
         args.connections == SecurityMode::Plain,
-        "bench kafka does not support --tls or --users"
+        "bench kafka does not support --encrypt, --tls or --users"
     );
     let parts =
         if params.parts.is_empty() { KafkaWorkload::value_variants() } else { &params.parts };

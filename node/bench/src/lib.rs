@@ -98,8 +98,8 @@ pub struct BenchArgs {
     /// Another kontiki binary to measure instead of this one.
     #[arg(long, global = true)]
     binary: Option<PathBuf>,
-    /// Also measure another kontiki binary, or another security mode (plain, tls, users), and
-    /// report the ratios between the results. The variants run alternately. May be repeated.
+    /// Also measure another kontiki binary, or another security mode (plain, tls, users,
+    /// encrypted), and report the ratios of the results. The variants alternate. May be repeated.
     #[arg(long, global = true, value_name = "OTHER_BINARY|CONNECTIONS")]
     compare: Vec<PathBuf>,
     /// Number of repetitions. Results show the median and the range. Default: 3 with --compare and
@@ -118,6 +118,9 @@ pub struct BenchArgs {
     /// Enable TLS, authentication and permission checks. Use --tls for TLS only.
     #[arg(long, global = true)]
     users: bool,
+    /// Encrypt the data directories.
+    #[arg(long, global = true)]
+    encrypt: bool,
     /// Whether the benchmark uses plain connections, TLS, or TLS with authentication. Derived from
     /// `--tls` and `--users`.
     #[arg(skip)]
@@ -195,17 +198,13 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
         eprintln!("warning: {}", profile::DEVELOPMENT_NOTICE);
     }
     args.probe = Some(environment.probe);
-    args.connections = match (args.users, environment.tls) {
-        (true, _) => SecurityMode::Users,
-        (false, true) => SecurityMode::Tls,
-        (false, false) => SecurityMode::Plain,
-    };
+    args.connections = args.security_mode(environment.tls)?;
     #[cfg(feature = "peers")]
     if let Workload::Peers(params) = &args.workload {
         // The benchmark against other brokers prints its own results.
         anyhow::ensure!(
             args.compare.is_empty() && args.connections == SecurityMode::Plain,
-            "bench peers does not support --compare, --tls or --users"
+            "bench peers does not support --compare, --encrypt, --tls or --users"
         );
         return peers::run(&args, params, environment).await;
     }
@@ -367,14 +366,24 @@ impl BenchArgs {
             .await
     }
 
+    fn security_mode(&self, tls: bool) -> anyhow::Result<SecurityMode> {
+        Ok(match (self.users, tls, self.encrypt) {
+            (false, false, false) => SecurityMode::Plain,
+            (false, true, false) => SecurityMode::Tls,
+            (true, _, false) => SecurityMode::Users,
+            (false, false, true) => SecurityMode::Encrypted,
+            (_, _, true) => anyhow::bail!("--encrypt cannot be combined with --tls or --users"),
+        })
+    }
+
     /// Rejects the flags that do not apply to a workload with its own baseline and rounds.
     fn reject_variants(&self, workload: &str) -> anyhow::Result<()> {
         anyhow::ensure!(
             self.compare.is_empty()
                 && self.repetitions.is_none()
                 && self.connections == SecurityMode::Plain,
-            "bench {workload} does not support --compare, --repetitions, --tls or --users; use \
-             --binary to measure another binary"
+            "bench {workload} does not support --compare, --repetitions, --encrypt, --tls or \
+             --users; use --binary to measure another binary"
         );
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Security modes of a benchmark cluster: plain text, TLS, or TLS with authentication and
-//! authorization.
+//! Security modes of a benchmark cluster: plain text, TLS, TLS with authentication and
+//! authorization, or encryption at rest.
 
 use std::fs;
 use std::path::Path;
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use kontiki_client::{Client, Options, Security, v1};
+use kontiki_encryption::KeyFile;
 use kontiki_gateway::tls::Tls;
 use kontiki_server::authority;
 
@@ -17,7 +18,7 @@ const ADMINISTRATOR: (&str, &str) = ("bench-administrator", "bench-administrator
 /// Name and password of the user that runs the workload.
 const USER: (&str, &str) = ("bench", "bench-user");
 
-/// The security mode of a benchmark cluster's connections.
+/// The security mode of a benchmark cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum SecurityMode {
     /// Plain text, without authentication.
@@ -27,10 +28,12 @@ pub enum SecurityMode {
     Tls,
     /// TLS, with authentication and permission checks.
     Users,
+    /// Plain connections, and encrypted data directories.
+    Encrypted,
 }
 
 impl SecurityMode {
-    const ALL: [Self; 3] = [Self::Plain, Self::Tls, Self::Users];
+    const ALL: [Self; 4] = [Self::Plain, Self::Tls, Self::Users, Self::Encrypted];
 
     /// Returns the name used on the command line and in JSON output.
     pub fn name(self) -> &'static str {
@@ -38,6 +41,7 @@ impl SecurityMode {
             Self::Plain => "plain",
             Self::Tls => "tls",
             Self::Users => "users",
+            Self::Encrypted => "encrypted",
         }
     }
 
@@ -47,6 +51,7 @@ impl SecurityMode {
             Self::Plain => "plain text",
             Self::Tls => "TLS",
             Self::Users => "TLS and users",
+            Self::Encrypted => "encrypted at rest",
         }
     }
 
@@ -72,6 +77,12 @@ impl Credentials {
     pub fn create(connections: SecurityMode, directory: &Path) -> anyhow::Result<Self> {
         if connections == SecurityMode::Plain {
             return Ok(Self::default());
+        }
+        if connections == SecurityMode::Encrypted {
+            let file = directory.join("master.key");
+            KeyFile::create(&file)?;
+            let settings = vec![format!("--set=storage.key_file={}", file.display())];
+            return Ok(Self { settings, ..Self::default() });
         }
         let generated = authority::LocalTls::generate(&directory.join("tls"))?;
         let client = Security::tls().authority_file(&generated.authority)?;

@@ -203,7 +203,7 @@ impl Peer for PeerService {
         request: Request<ReadCopyRequest>,
     ) -> Result<Response<Self::ReadCopyStream>, Status> {
         let parts: Self::ReadCopyStream =
-            match self.0.services.backups.handle_read(request.get_ref()) {
+            match self.0.services.backups.handle_read(request.into_inner()) {
                 Ok(parts) => {
                     Box::pin(ReceiverStream::new(parts).map(|part| Ok(part_to_wire(part))))
                 }

@@ -45,6 +45,7 @@ mod health;
 mod history;
 mod idle;
 mod in_sync;
+mod incremental_backups;
 mod inspection;
 mod isolation;
 mod last_backup;

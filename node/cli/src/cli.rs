@@ -47,6 +47,9 @@ pub enum Command {
     /// output says which data may be missing. `kontiki backup restore` restores the result.
     /// The exit status is 6 if the backup is written, but may lack acknowledged writes.
     Recover(commands::RecoverArgs),
+    /// Generate master keys for encryption at rest and for backups
+    #[command(subcommand)]
+    Key(commands::KeyCommand),
     /// Run benchmarks on this machine
     Bench(kontiki_bench::BenchArgs),
     /// Run deterministic simulations of a cluster
@@ -265,6 +268,7 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         Command::Dev(args) => dev::run(args),
         Command::Client(command) => block_on_command(commands::run(command, &globals)),
         Command::Recover(args) => block_on_command(commands::recover(args, &globals)),
+        Command::Key(command) => Ok(commands::manage_keys(command, &globals)?),
         Command::Bench(args) => {
             let environment = kontiki_bench::Environment {
                 tls: globals.security.tls,

@@ -16,6 +16,7 @@ mod event;
 mod exchange;
 mod globals;
 mod group;
+mod key;
 mod lines;
 mod lookup;
 mod message;
@@ -40,6 +41,7 @@ use clap::Subcommand;
 
 pub use error::CommandError;
 pub use globals::{GlobalArgs, Globals, Output, bytes};
+pub use key::{KeyCommand, run as manage_keys};
 pub use output::print;
 pub use recover::{RecoverArgs, run as recover};
 pub use sim::{SimArgs, run as simulate};

@@ -12,8 +12,9 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, bail};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_encryption::{KeyFile, directory};
 use kontiki_server::authority::LocalTls;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
@@ -48,6 +49,10 @@ pub struct Args {
     /// Use TLS for all connections, with a CA and certificates generated in tls/ under --data-dir
     #[arg(long)]
     pub tls: bool,
+    /// Encrypt new data directories, with a key generated in master.key under --data-dir. Later
+    /// starts use that file even without this flag
+    #[arg(long)]
+    pub encrypt: bool,
 }
 
 impl Args {
@@ -71,7 +76,9 @@ pub fn run(args: Args) -> Result<(), Failure> {
     let mut nodes = plan(&args, &ports)?;
     let security =
         if args.tls { Some(LocalTls::generate(&args.data_dir.join("tls"))?) } else { None };
+    let key_file = key_setting(&args, &config)?;
     for node in &mut nodes {
+        node.arguments.extend(key_file.clone());
         node.arguments.extend(security.iter().flat_map(|security| security.settings.clone()));
     }
     // Spawn the nodes from this thread only: the parent-death signal is sent when the spawning
@@ -83,6 +90,30 @@ pub fn run(args: Args) -> Result<(), Failure> {
         }
         Box::pin(supervise(nodes, security, &gateway_summary(&ports, &config))).await
     })
+}
+
+/// Returns the setting for the cluster's own key file, which `--encrypt` creates.
+fn key_setting(args: &Args, config: &Config) -> anyhow::Result<Option<String>> {
+    let path = args.data_dir.join("master.key");
+    if config.storage.key_file.is_some() || !args.encrypt && !path.exists() {
+        return Ok(None);
+    }
+    let is_unencrypted = |id: &u16| {
+        let dir = args.data_dir.join(format!("node-{id}"));
+        dir.join("rows").exists() && !directory::FILES.iter().any(|name| dir.join(name).exists())
+    };
+    if args.encrypt
+        && let Some(id) = (1..=args.nodes).find(is_unencrypted)
+    {
+        let dir = args.data_dir.display();
+        bail!("--encrypt cannot convert the data of node {id} in {dir}: use a new --data-dir");
+    }
+    if !path.exists() {
+        std::fs::create_dir_all(&args.data_dir)
+            .with_context(|| args.data_dir.display().to_string())?;
+        KeyFile::create(&path)?;
+    }
+    Ok(Some(format!("--set=storage.key_file={}", path.display())))
 }
 
 fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {

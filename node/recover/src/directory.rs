@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kontiki_cluster::Identity;
+use kontiki_encryption::{Key, KeyFile, directory};
 use kontiki_raft::salvage::Salvaged;
 use kontiki_state::partition::transaction::STAGED;
 use kontiki_state::salvage::fill_gaps;
@@ -36,6 +37,7 @@ pub(crate) struct DataDirectory {
     /// Whether the directory may have lost synced writes.
     pub is_damaged: bool,
     segments: SegmentReader,
+    key: Option<Key>,
     /// The directory for `salvage`.
     work: PathBuf,
     /// A copy of the readable rows, made only if a shard has no intact, up-to-date replica.
@@ -88,11 +90,16 @@ fn is_inside(path: &Path, directory: &Path) -> bool {
 impl Directories {
     /// Opens the directories with overlays under `work`. Those that are damaged or have never
     /// joined a cluster are described in `notes`.
-    pub fn open(paths: &[PathBuf], work: &Path, notes: &mut Vec<String>) -> Result<Self, Error> {
+    pub fn open(
+        paths: &[PathBuf],
+        keys: Option<&KeyFile>,
+        work: &Path,
+        notes: &mut Vec<String>,
+    ) -> Result<Self, Error> {
         let locks = paths.iter().map(|path| lock(path)).collect::<Result<Vec<_>, _>>()?;
         let (mut cluster_id, mut all) = (None::<String>, Vec::new());
         for (number, (path, lock)) in paths.iter().zip(locks).enumerate() {
-            match DataDirectory::open(path, &work.join(number.to_string()), lock, notes) {
+            match DataDirectory::open(path, keys, &work.join(number.to_string()), lock, notes) {
                 Ok(Some((found, directory))) => {
                     let expected = cluster_id.get_or_insert_with(|| found.clone());
                     if *expected != found {
@@ -145,12 +152,15 @@ impl DataDirectory {
     /// Returns the directory with its cluster's id; `None` if it belongs to no cluster.
     fn open(
         path: &Path,
+        keys: Option<&KeyFile>,
         overlay: &Path,
         lock: Option<File>,
         notes: &mut Vec<String>,
     ) -> Result<Option<(String, Self)>, Error> {
-        let segments = SegmentReader::open(&path.join(SEGMENTS_DIR))?;
-        let Overlay { engine, damage } = Overlay::open(&path.join(ROWS_DIR), overlay)?;
+        let key = directory::read(path, keys)?.map(|it| it.key);
+        let segments = SegmentReader::open(&path.join(SEGMENTS_DIR), key.clone())?;
+        let Overlay { engine, damage } =
+            Overlay::open(&path.join(ROWS_DIR), overlay, key.as_ref())?;
         let is_damaged = damage.is_some();
         notes.extend(damage.map(|error| format!("{path:?} may lack its newest writes: {error}")));
         let identity = Identity::read(engine.as_ref())
@@ -160,18 +170,17 @@ impl DataDirectory {
         let path = path.to_owned();
         let (work, salvage) = (overlay.with_extension("salvage"), OnceLock::new());
         let directory =
-            Self { path, engine, replicas, is_damaged, segments, work, salvage, _lock: lock };
+            Self { path, engine, replicas, is_damaged, segments, key, work, salvage, _lock: lock };
         Ok(Some((membership.cluster_id, directory)))
     }
 
     /// Returns a store in which the unreadable batches of a shard have a lost payload.
     pub fn salvage(&self, shard: ShardId) -> Result<Arc<dyn Engine>, Error> {
-        let run = || Salvage::run(&self.path.join(ROWS_DIR), &self.work);
+        let run = || Salvage::run(&self.path.join(ROWS_DIR), &self.work, self.key.as_ref());
         let Salvage { source, engine: store, gaps } =
             self.salvage.get_or_init(run).as_ref().map_err(Clone::clone)?;
         let (source, engine) = (source.engine.as_ref(), store.as_ref());
-        let (space, gaps) = Salvaged { source, engine, gaps }.prepare_reading(shard)?;
-        fill_gaps(source, engine, space, &gaps)?;
+        Salvaged { source, engine, gaps }.prepare_reading(shard, fill_gaps)?;
         Ok(Arc::clone(store) as Arc<dyn Engine>)
     }
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use kontiki_encryption::directory;
 use kontiki_state::catalog::FeatureLevel;
 
 /// The reason why no backup was made.
@@ -24,6 +25,9 @@ pub enum Error {
         /// The data directory.
         directory: PathBuf,
     },
+    /// A directory is encrypted, and its key was not given.
+    #[error("{0}: pass the file with that key as --key-file")]
+    Key(directory::Error),
     /// A node has locked a directory.
     #[error("data directory {0:?} is in use by a running node: stop the node first")]
     InUse(PathBuf),
@@ -93,6 +97,7 @@ impl Error {
             }
             Self::NotADataDirectory(_)
             | Self::InsideDataDirectory { .. }
+            | Self::Key(_)
             | Self::InUse(_)
             | Self::DifferentClusters { .. }
             | Self::Identity { .. }
@@ -100,6 +105,20 @@ impl Error {
             | Self::NoData(_)
             | Self::WorkDir { .. }
             | Self::Archive(_) => false,
+        }
+    }
+}
+
+impl From<directory::Error> for Error {
+    fn from(error: directory::Error) -> Self {
+        match error {
+            directory::Error::WrongKey { .. } => Self::Key(error),
+            directory::Error::Corrupt(_) => {
+                kontiki_storage::Error::corrupt("the directory key", error.to_string()).into()
+            }
+            directory::Error::Io { path, reason } => {
+                kontiki_storage::Error::io(format!("reading {}", path.display()), reason).into()
+            }
         }
     }
 }

@@ -25,6 +25,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use kontiki_archive::Target;
+use kontiki_encryption::KeyFile;
 use kontiki_state::catalog::Topic;
 use kontiki_storage::id::ShardId;
 
@@ -43,6 +44,10 @@ pub struct Options {
     pub target: String,
     /// The directory in which temporary files are created.
     pub work_dir: PathBuf,
+    /// The master keys of the encrypted directories.
+    pub keys: Option<KeyFile>,
+    /// Whether the first of `keys` encrypts the backup.
+    pub encrypts_backup: bool,
 }
 
 /// Writes a backup with the most advanced state of each shard. Blocks the calling task on disk I/O.
@@ -59,8 +64,9 @@ pub async fn recover(options: &Options) -> Result<Report, Error> {
         .tempdir_in(&options.work_dir)
         .map_err(|source| Error::WorkDir { path: options.work_dir.clone(), source })?;
     let mut notes = Vec::new();
-    let directories = Directories::open(&paths, work.path(), &mut notes)?;
-    let target = Target::open(&options.target, true)?;
+    let directories = Directories::open(&paths, options.keys.as_ref(), work.path(), &mut notes)?;
+    let keys = options.keys.clone().filter(|_| options.encrypts_backup);
+    let target = Target::open(&options.target, true)?.with_keys(keys);
 
     let mut states: BTreeMap<ShardId, ShardState> = BTreeMap::new();
     let mut reports = BTreeMap::new();

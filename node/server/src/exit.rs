@@ -16,6 +16,8 @@ pub enum Exit {
     /// The data directory cannot be opened: it belongs to another node or is corrupt, or the disk
     /// is full or failing.
     Data,
+    /// The key file is unusable, or lacks the key of the data directory. The data is intact.
+    Key,
     /// Storage failed at runtime. Acknowledged writes are safe on the other nodes.
     StorageFailed,
     /// A shard's Raft instance stopped with a fatal error.
@@ -28,12 +30,13 @@ pub enum Exit {
 
 impl Exit {
     /// All exit statuses.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Failed,
         Self::Usage,
         Self::InUse,
         Self::Address,
         Self::Data,
+        Self::Key,
         Self::StorageFailed,
         Self::RaftFailed,
         Self::Fault,
@@ -49,6 +52,7 @@ impl Exit {
             Self::InUse => 10,
             Self::Address => 11,
             Self::Data => 12,
+            Self::Key => 13,
             Self::StorageFailed => 20,
             Self::RaftFailed => 21,
             Self::Fault => 22,
@@ -68,6 +72,9 @@ impl Exit {
                 "failed to open the data directory; see the error message. If it is \
                  corrupt,\n      move it away and restart the node, which copies its data from the \
                  other nodes"
+            }
+            Self::Key => {
+                "the encryption key is missing or wrong; keep the data, and fix the key file"
             }
             Self::StorageFailed => {
                 "storage failed at runtime; restart the node, and replace the disk if this recurs"

@@ -1,13 +1,14 @@
 //! `kontiki server`: one node, composed of its storage, its broker and its listeners.
 //!
-//! `data_dir` locks the data directory, `bind` binds the ports, `components` opens storage and the
-//! broker, `lifecycle` runs the node from startup to shutdown, and `standby` idles surplus worker
-//! threads.
+//! `data_dir` locks the data directory, `keys` decrypts its key, `bind` binds the ports,
+//! `components` opens storage and the broker, `lifecycle` runs the node from startup to shutdown,
+//! and `standby` idles surplus worker threads.
 
 mod bind;
 mod components;
 mod data_dir;
 mod descriptors;
+mod keys;
 mod lifecycle;
 mod listeners;
 mod memory_limit;

@@ -45,7 +45,7 @@ pub use self::command::{
     CreateTopic, CreateUser, InitCluster, PRODUCER_IDS_MAX,
 };
 pub use self::effect::Effect;
-pub use self::encryption::VOLUME_ENCRYPTED_LABEL;
+pub use self::encryption::NodeEncryption;
 pub use self::exchange::{
     Argument, BUILT_IN_EXCHANGES, Binding, BindingId, Destination, EXCHANGE_NAME_BYTES_MAX,
     Exchange, ExchangeKind, Labels, Route,

@@ -133,6 +133,8 @@ impl FeatureLevel {
     pub const LOST_BATCHES: Self = Self(9);
     /// The feature level from which deleted records are erased in a batch that still has live ones.
     pub const ERASED_RECORDS: Self = Self(9);
+    /// The feature level from which a backup can be the base of an incremental one.
+    pub const INCREMENTAL_BACKUPS: Self = Self(9);
     /// The feature level from which a replica catches up by range copy.
     pub const RANGE_COPY: Self = Self(9);
     /// The feature level from which an event store records the events that its cleanup removes.

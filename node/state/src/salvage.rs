@@ -29,7 +29,7 @@ const RUN_MAX: u32 = 1 << 20;
 const PAGE: ScanLimit = ScanLimit { rows: 1_024, bytes: 1 << 20 };
 
 /// Fills the `gaps` of a shard's state in `engine`. `source` is the damaged store, in which point
-/// reads may still reach some of the rows.
+/// reads may still reach some of the rows. `now_ms` is the time of the last applied command.
 ///
 /// # Errors
 /// Storage errors, or a gap may have held other rows than the batches of partitions.
@@ -38,6 +38,7 @@ pub fn fill_gaps(
     engine: &dyn Engine,
     space: Space,
     gaps: &[KeyRange],
+    now_ms: i64,
 ) -> Result<(), Error> {
     let first = key::batch(space, STAGED, Offset(u64::MAX));
     if gaps.iter().any(|gap| gap.start < first || gap.end > key::payload_owners(space).end) {
@@ -47,7 +48,7 @@ pub fn fill_gaps(
     for (id, state) in read::partitions(engine, space, None, usize::MAX)? {
         let rows = key::batches(space, id, Offset(0), Offset(u64::MAX));
         if gaps.iter().any(|gap| gap.overlaps(&rows)) {
-            Partition { engine, space, id, state, gaps }.fill(source)?;
+            Partition { engine, space, id, state, gaps, now_ms }.fill(source)?;
         }
     }
     Ok(())
@@ -66,12 +67,14 @@ struct Partition<'a> {
     id: PartitionId,
     state: PartitionState,
     gaps: &'a [KeyRange],
+    now_ms: i64,
 }
 
 /// Consecutive offsets without a row.
 struct Run {
     offsets: Range<u64>,
-    /// The running maximum timestamp and the append time of the preceding batch.
+    /// The running maximum timestamp and the append time of the next batch. With earlier times,
+    /// retention could delete the lost records before they are due, and thus hide their loss.
     times: (i64, i64),
 }
 
@@ -106,7 +109,6 @@ impl Partition<'_> {
 
     fn survey(&self) -> Result<Survey, Error> {
         let (mut survey, mut next) = (Survey::default(), self.state.first_base_offset);
-        let mut times = (-1, self.state.created_ms);
         let mut rest = key::batches(self.space, self.id, Offset(0), Offset(u64::MAX));
         loop {
             let page = self.engine.scan(Family::State, rest.clone(), Order::Forward, PAGE)?;
@@ -114,14 +116,15 @@ impl Partition<'_> {
             rest = rest.after(last);
             for row in &page {
                 let batch = decode_batch(self.space.shard, row)?;
+                let times = (batch.row.running_max_timestamp, batch.row.append_time);
                 survey.runs.extend(self.run(next, batch.base_offset, times));
                 survey.first.get_or_insert(batch.base_offset);
                 survey.batches += 1;
                 survey.bytes += batch.row.payload.len() as u64;
                 next = batch.next_offset();
-                times = (batch.row.running_max_timestamp, batch.row.append_time);
             }
         }
+        let times = (self.state.running_max_timestamp, self.now_ms);
         survey.runs.extend(self.run(next, self.state.log_end_offset, times));
         Ok(survey)
     }

@@ -61,7 +61,7 @@ fn submit(shard: &Shard, number: u8) -> crate::Pending {
 }
 
 fn numbers(copy: &ShardCopy, after: &[u8]) -> Vec<u8> {
-    let mut rows = copy.rows(after);
+    let mut rows = copy.rows(KeyRange::prefix(&[]).after(after));
     let mut numbers = Vec::new();
     loop {
         let part = rows.next_part().unwrap();

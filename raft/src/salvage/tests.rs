@@ -26,18 +26,20 @@ fn store(shard: ShardId, voters: &[u64]) -> Arc<MemoryEngine> {
     engine
 }
 
+/// Stores the gaps for [`filled`], in a row that these tests do not use otherwise.
+const RECORD_GAPS: FillGaps = |_, engine, _, gaps, _| {
+    let mut rows = WriteBatch::new();
+    rows.put(Family::State, key::promise(), encode_gaps(gaps));
+    engine.write(rows).map(drop)
+};
+
 fn prepare(engine: &MemoryEngine, family: Family, range: KeyRange) -> Result<(), Error> {
-    let fill_gaps: FillGaps = |_, engine, _, gaps| {
-        let mut rows = WriteBatch::new();
-        rows.put(Family::State, key::scrub(), encode_gaps(gaps));
-        engine.write(rows).map(drop)
-    };
-    Salvaged { source: engine, engine, gaps: &[Gap { family, range }] }.prepare_node(fill_gaps)
+    Salvaged { source: engine, engine, gaps: &[Gap { family, range }] }.prepare_node(RECORD_GAPS)
 }
 
-/// Returns the gaps that [`prepare`] was asked to fill.
+/// Returns the gaps that a salvage has asked to fill.
 fn filled(engine: &MemoryEngine) -> Option<Vec<KeyRange>> {
-    engine.get(Family::State, &key::scrub()).unwrap().and_then(decode_gaps)
+    engine.get(Family::State, &key::promise()).unwrap().and_then(decode_gaps)
 }
 
 fn batches(shard: ShardId) -> KeyRange {
@@ -60,14 +62,19 @@ fn a_gap_in_the_state_makes_a_replica_incomplete_and_releases_its_payloads() {
     assert!(is_marked(&engine) && filled(&engine).is_none());
     assert_eq!(Accounting::open(engine.as_ref()).unwrap().live_bytes(SegmentId(1)), 0);
     let later = Salvaged { source: engine.as_ref(), engine: engine.as_ref(), gaps: &[] };
-    assert_eq!(later.prepare_reading(SHARD).unwrap(), (space, vec![batches(SHARD)]));
+    later.prepare_reading(SHARD, RECORD_GAPS).unwrap();
+    assert_eq!(filled(&engine), Some(vec![batches(SHARD)]));
 }
 
 #[test]
 fn the_only_replica_fills_its_gaps_and_purges_its_log() {
     let engine = store(SHARD, &[1]);
     assert!(is_useful(engine.as_ref()));
+    let mut rows = WriteBatch::new();
+    rows.put(Family::State, key::scrub(), "position");
+    engine.write(rows).unwrap();
     prepare(&engine, Family::State, batches(SHARD)).unwrap();
+    assert_eq!(engine.get(Family::State, &key::scrub()).unwrap(), None);
     assert_eq!(filled(&engine), Some(vec![batches(SHARD)]));
     assert!(!is_marked(&engine));
     let purged = engine.get(Family::Log, &key::raft_purged(SHARD)).unwrap();

@@ -40,11 +40,6 @@ impl RowReader {
         Self { live, payloads, ranges, scanned, part_bytes, omitted: None }
     }
 
-    /// Resumes reading after the row with the key `last`, which omits the shard's key prefix.
-    pub(crate) fn after(self, last: &[u8]) -> Self {
-        Self { ranges: VecDeque::from([KeyRange::prefix(&[]).after(last)]), ..self }
-    }
-
     /// Reads only `ranges`, whose keys omit the shard's key prefix.
     pub(crate) fn within(self, ranges: VecDeque<KeyRange>) -> Self {
         Self { ranges, ..self }

@@ -25,7 +25,8 @@ fn main() {
     }
     println!("bare: {:.0} rows/s", (SYNCS * 64) as f64 / start.elapsed().as_secs_f64());
     println!("before: {}", resident());
-    let engine = RocksEngine::open(&dir.join("rows"), Options::default()).expect("open failed");
+    let engine =
+        RocksEngine::open(&dir.join("rows"), Options::default(), None).expect("open failed");
     println!("open: {}", resident());
     let start = Instant::now();
     for n in 0..SYNCS * 64 {

@@ -11,23 +11,26 @@
 
 use std::fs::OpenOptions;
 use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use kontiki_encryption::{Key, StreamCipher};
 use kontiki_storage::Error;
 use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME};
 
 use crate::error::convert;
-use crate::sync_marker::LOG_BLOCK_BYTES;
-use crate::{journal, wal};
+use crate::sync_marker::{LOG_BLOCK_BYTES, patch_log};
+use crate::{encryption, journal, wal};
 
 /// Makes RocksDB stop its recovery if writes are missing between two WAL files. To do so, appends
 /// an incomplete record header to each file that precedes a non-empty one.
-pub fn enforce(dir: &Path, options: &rocksdb::Options) -> Result<(), Error> {
+pub fn enforce(dir: &Path, key: Option<&Key>, options: &rocksdb::Options) -> Result<(), Error> {
     let op = format!("opening {}", dir.display());
     let failed = |e| Error::io(op.clone(), e);
     let mut logs = Vec::new();
     for (number, entry) in wal::files(dir) {
-        logs.push((number, entry.metadata().map_err(failed)?.len()));
+        let length = entry.metadata().map_err(failed)?.len();
+        logs.push((number, length.saturating_sub(encryption::header_bytes(key))));
     }
     logs.sort_unstable();
     let last_written = logs.iter().rposition(|&(_, length)| length > 0).unwrap_or(0);
@@ -37,7 +40,7 @@ pub fn enforce(dir: &Path, options: &rocksdb::Options) -> Result<(), Error> {
     // Check the lengths first: once extended, a truncated file would look complete.
     check_recorded_lengths(dir, options).map_err(|e| convert(&op, &e))?;
     for &(number, length) in &logs[..last_written] {
-        append_torn_header(&journal::log_path(dir, number), length).map_err(failed)?;
+        append_torn_header(&journal::log_path(dir, number), key, length).map_err(failed)?;
     }
     Ok(())
 }
@@ -53,7 +56,18 @@ fn check_recorded_lengths(dir: &Path, options: &rocksdb::Options) -> Result<(), 
 
 /// Pads a WAL file to one byte past a block boundary, which RocksDB reads as an incomplete record
 /// header. The change is not synced, because it is repeated at every start.
-fn append_torn_header(path: &Path, length: u64) -> io::Result<()> {
+fn append_torn_header(path: &Path, key: Option<&Key>, length: u64) -> io::Result<()> {
     let blocks_end = length.saturating_sub(1).next_multiple_of(LOG_BLOCK_BYTES as u64);
-    OpenOptions::new().write(true).open(path)?.set_len(blocks_end + 1)
+    let log = OpenOptions::new().write(true).open(path)?;
+    if key.is_none() {
+        return log.set_len(blocks_end + 1);
+    }
+    if log.metadata()?.len() == 0 {
+        log.write_all_at(&StreamCipher::new_header(), 0)?;
+        log.sync_data()?;
+    }
+    // Encrypted zeros would be the keystream of a lost tail, which may survive in freed blocks.
+    // Raw zeros decrypt to noise instead, whose record types need a patch.
+    log.set_len(encryption::header_bytes(key) + blocks_end + 1)?;
+    patch_log(path, key, |_| {})
 }

@@ -5,7 +5,6 @@
 //! transient.
 
 use std::fs::{self, File};
-use std::io::Write as _;
 use std::path::Path;
 
 use kontiki_storage::{Error, Family};
@@ -16,9 +15,9 @@ use crate::engine::Store;
 const FILE: &str = "damage.suspected";
 
 /// Creates the flag file. Best effort: without it, the next compaction finds the corruption again.
-pub fn set(dir: &Path, corruption: &Error) {
-    let written = File::create(dir.join(FILE)).and_then(|mut file| writeln!(file, "{corruption}"));
-    if let Err(error) = written {
+/// It stays empty, because RocksDB's errors can contain keys, and the file is not encrypted.
+pub fn set(dir: &Path) {
+    if let Err(error) = File::create(dir.join(FILE)) {
         tracing::warn!(dir = %dir.display(), %error, "failed to write {FILE}");
     }
 }
@@ -56,21 +55,22 @@ mod tests {
     use kontiki_storage::{Engine as _, WriteBatch};
 
     use super::*;
-    use crate::RocksEngine;
-    use crate::tests::engine::{newest_file, open_error, put, test_options};
+    use crate::tests::engine::{
+        header_bytes, newest_file, open_engine, open_error, put, test_options,
+    };
 
     /// Inverts a byte of the first data block, which RocksDB doesn't read when it opens a store.
     fn flip(path: &Path) {
         let file = File::options().read(true).write(true).open(path).unwrap();
-        let mut byte = [0];
-        file.read_exact_at(&mut byte, 10).unwrap();
-        file.write_all_at(&[!byte[0]], 10).unwrap();
+        let (mut byte, at) = ([0], header_bytes() as u64 + 10);
+        file.read_exact_at(&mut byte, at).unwrap();
+        file.write_all_at(&[!byte[0]], at).unwrap();
     }
 
     #[test]
     fn corruption_found_by_compaction_fails_every_open_until_it_is_repaired() {
         let dir = tempfile::tempdir().unwrap();
-        let mut engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+        let mut engine = open_engine(dir.path(), test_options()).unwrap();
         // Without this thread, the file gets no parity.
         std::sync::Arc::get_mut(&mut engine).unwrap().reclaimer = None;
         let (db, log) = (&engine.store.db, engine.store.handle(Family::Log));
@@ -87,7 +87,7 @@ mod tests {
         assert!(open_error(dir.path()).is_corrupt());
         assert!(open_error(dir.path()).is_corrupt(), "second open must fail too");
         flip(&file);
-        put(&RocksEngine::open(dir.path(), test_options()).unwrap(), 1);
+        put(&open_engine(dir.path(), test_options()).unwrap(), 1);
         assert!(!dir.path().join(FILE).exists());
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kontiki_encryption::Key;
 use kontiki_storage::batch::{Op, WriteBatch};
 use kontiki_storage::engine::{
     EngineStats, KeyRange, Order, Row, SalvageCondition, ScanLimit, Sequence,
@@ -97,25 +98,26 @@ pub enum Purpose {
 }
 
 impl Store {
-    pub fn open(dir: &Path, options: Options, purpose: Purpose) -> Result<Self, Error> {
+    pub fn open(
+        dir: &Path,
+        options: Options,
+        key: Option<&Key>,
+        purpose: Purpose,
+    ) -> Result<Self, Error> {
         let invalid = |e| std::io::Error::new(std::io::ErrorKind::InvalidInput, e);
         options.validate().map_err(|e| Error::io("validating options", invalid(e)))?;
         let op = format!("opening {}", dir.display());
         fs::create_dir_all(dir).map_err(|e| Error::io(op.clone(), e))?;
-        let exists = dir.join("CURRENT").exists();
-        let mut mark = DurabilityMark::open(dir, exists)?;
-        if !exists && mark.sequence() > 0 {
-            return Err(Error::corrupt(dir.display().to_string(), "CURRENT file is missing"));
-        }
+        let (mut mark, exists) = open_mark(dir)?;
         let reserve = Reserve::new(dir, options.free_bytes_min);
         reserve.release_for_open()?;
-        let mut inventory = Inventory::open(dir, exists)?;
-        recovery::prepare(dir, &mut mark, &mut inventory)?;
+        let mut inventory = Inventory::open(dir, exists, key)?;
+        recovery::prepare(dir, key, &mut mark, &mut inventory)?;
         check_space_for_open(dir, &reserve, &options)?;
         let cache = tuning::cache(&options);
-        let db_options = tuning::database(&options);
+        let db_options = tuning::database(&options, key);
         let parity = ParityFiles::new(dir);
-        parity.with_repair(|| continuity::enforce(dir, &db_options))?;
+        parity.with_repair(|| continuity::enforce(dir, key, &db_options))?;
         let is_low = low_space::is_low(&options, reserve.free()?, false);
         let families = || tuning::families(&options, &cache, purpose == Purpose::Node, is_low);
         let db = parity.with_repair(|| DB::open_cf_descriptors(&db_options, dir, families()));
@@ -124,7 +126,7 @@ impl Store {
         if let Some(error) = lost.filter(|_| purpose == Purpose::Node) {
             return Err(error);
         }
-        let markers = SyncMarkers::load(dir)?.ok_or_else(|| {
+        let markers = SyncMarkers::load(dir, key)?.ok_or_else(|| {
             Error::corrupt(dir.display().to_string(), "IDENTITY file is truncated")
         })?;
         wal_links::unlink(dir);
@@ -168,6 +170,16 @@ impl Store {
     }
 }
 
+/// Locks the directory. Returns its durability mark, and whether it has a store.
+fn open_mark(dir: &Path) -> Result<(DurabilityMark, bool), Error> {
+    let exists = dir.join("CURRENT").exists();
+    let mark = DurabilityMark::open(dir, exists)?;
+    if !exists && mark.sequence() > 0 {
+        return Err(Error::corrupt(dir.display().to_string(), "CURRENT file is missing"));
+    }
+    Ok((mark, exists))
+}
+
 /// Returns an error if a store has recovered fewer changes than were durable.
 pub fn lost_writes(dir: &Path, found: u64, durable: u64) -> Option<Error> {
     (found < durable).then(|| {
@@ -177,13 +189,14 @@ pub fn lost_writes(dir: &Path, found: u64, durable: u64) -> Option<Error> {
 }
 
 impl RocksEngine {
-    /// Opens the store in `dir`, creating the directory and the store if they are missing.
+    /// Opens the store in `dir`, creating the directory and the store if they are missing. A
+    /// store that was created with a `key` is encrypted, and must always be opened with it.
     ///
     /// # Errors
     /// [`Error::Io`] if I/O fails, the store is already open or the options are invalid.
     /// [`Error::Corrupt`] if files are corrupt or synced writes were lost.
-    pub fn open(dir: &Path, options: Options) -> Result<Arc<Self>, Error> {
-        Self::start(Arc::new(Store::open(dir, options, Purpose::Node)?))
+    pub fn open(dir: &Path, options: Options, key: Option<&Key>) -> Result<Arc<Self>, Error> {
+        Self::start(Arc::new(Store::open(dir, options, key, Purpose::Node)?))
     }
 
     fn start(store: Arc<Store>) -> Result<Arc<Self>, Error> {
@@ -271,7 +284,7 @@ impl Store {
         error = self.request_salvage(error);
         if error.is_corrupt() {
             self.corruption.get_or_init(|| {
-                corruption_flag::set(&self.dir, &error);
+                corruption_flag::set(&self.dir);
                 error.clone()
             });
         }

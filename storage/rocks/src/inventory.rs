@@ -22,9 +22,10 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut};
+use kontiki_encryption::Key;
 use kontiki_storage::Error;
 
-use crate::mark;
+use crate::{encryption, mark};
 
 const COPY_OFFSETS: [u64; 2] = [512, mark::STRIDE + 512];
 const ENTRY_BYTES: usize = 25;
@@ -41,6 +42,7 @@ struct InventoryRecord {
 /// hold the store's file lock.
 pub struct Inventory {
     dir: PathBuf,
+    key: Option<Key>,
     file: File,
     entry: InventoryRecord,
 }
@@ -48,16 +50,19 @@ pub struct Inventory {
 impl Inventory {
     /// Reads the record of which files the store must have, and checks RocksDB's MANIFEST against
     /// it.
-    pub fn open(dir: &Path, store_exists: bool) -> Result<Self, Error> {
+    pub fn open(dir: &Path, store_exists: bool, key: Option<&Key>) -> Result<Self, Error> {
         let path = dir.join(mark::FILE);
         let failed = |e| Error::io(format!("reading {}", path.display()), e);
         let file = OpenOptions::new().write(true).open(&path).map_err(failed)?;
         let bytes = fs::read(&path).map_err(failed)?;
         let copy = |at: u64| InventoryRecord::decode(bytes.get(usize::try_from(at).ok()?..)?);
         let stored = COPY_OFFSETS.into_iter().find_map(copy).unwrap_or_default();
-        let entry =
-            if store_exists { verify_manifest(dir, stored)? } else { InventoryRecord::default() };
-        Ok(Self { dir: dir.to_owned(), file, entry })
+        let entry = if store_exists {
+            verify_manifest(dir, key, stored)?
+        } else {
+            InventoryRecord::default()
+        };
+        Ok(Self { dir: dir.to_owned(), key: key.cloned(), file, entry })
     }
 
     /// Whether the journal (a durable copy of the WAL's tail) was in use. If so, some synced writes
@@ -73,7 +78,7 @@ impl Inventory {
 
     /// Durably records the number, length and checksum of the current MANIFEST.
     pub fn refresh(&mut self) -> io::Result<()> {
-        let (manifest, file) = current_manifest(&self.dir)?;
+        let (manifest, file) = current_manifest(&self.dir, self.key.as_ref())?;
         let mut entry = self.entry;
         if entry.manifest != manifest {
             entry = InventoryRecord { manifest, length: 0, crc: 0, ..entry };
@@ -100,7 +105,11 @@ impl Inventory {
 
 /// Verifies RocksDB's current MANIFEST against the length and checksum in `stored`. Returns an
 /// empty record if `stored` describes another MANIFEST.
-fn verify_manifest(dir: &Path, stored: InventoryRecord) -> Result<InventoryRecord, Error> {
+fn verify_manifest(
+    dir: &Path,
+    key: Option<&Key>,
+    stored: InventoryRecord,
+) -> Result<InventoryRecord, Error> {
     let corrupt = |reason: String| Error::corrupt(dir.display().to_string(), reason);
     let failed = |e: io::Error| {
         if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) {
@@ -108,7 +117,7 @@ fn verify_manifest(dir: &Path, stored: InventoryRecord) -> Result<InventoryRecor
         }
         Error::io(format!("reading the MANIFEST in {}", dir.display()), e)
     };
-    let (manifest, file) = current_manifest(dir).map_err(failed)?;
+    let (manifest, file) = current_manifest(dir, key).map_err(failed)?;
     if manifest != stored.manifest {
         return Ok(InventoryRecord::default());
     }
@@ -120,9 +129,9 @@ fn verify_manifest(dir: &Path, stored: InventoryRecord) -> Result<InventoryRecor
     Ok(stored)
 }
 
-fn current_manifest(dir: &Path) -> io::Result<(u64, File)> {
-    let current = fs::read_to_string(dir.join("CURRENT"))?;
-    let name = current.trim_end();
+fn current_manifest(dir: &Path, key: Option<&Key>) -> io::Result<(u64, File)> {
+    let current = encryption::read(&dir.join("CURRENT"), key)?;
+    let name = str::from_utf8(&current).or(Err(ErrorKind::InvalidData))?.trim_end();
     let number = name.strip_prefix("MANIFEST-").and_then(|number| number.parse().ok());
     Ok((number.ok_or(ErrorKind::InvalidData)?, File::open(dir.join(name))?))
 }

@@ -15,6 +15,9 @@
 //! | 8 | offset in that file |
 //! | length | the copied WAL bytes |
 //!
+//! The copies of an encrypted WAL are its ciphertext. A cipher of the journal's own would reuse its
+//! keystream in every lap.
+//!
 //! Writing the journal's bytes back into the WAL is always safe, because WAL files are append-only
 //! and their numbers are never reused. The journal is deleted on a clean shutdown.
 //!
@@ -231,6 +234,15 @@ impl Header {
             from: Position { file: header.get_u64_le(), offset: header.get_u64_le() },
         })
     }
+}
+
+/// Returns the WAL position and the bytes of whatever may be a frame, without verifying it.
+pub fn unverified_copies(bytes: &[u8]) -> impl Iterator<Item = (Position, &[u8])> {
+    (0..bytes.len()).step_by(BLOCK).filter_map(|at| {
+        let Header { length, from, .. } = Header::read(&bytes[at..])?;
+        let copy = bytes[at + HEADER..].get(..length as usize)?;
+        (copy.len() <= FRAME_BYTES_MAX).then_some((from, copy))
+    })
 }
 
 /// Returns the WAL position of the newest intact record in the journal. The WAL is known to have

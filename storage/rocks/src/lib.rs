@@ -19,6 +19,10 @@
 //! Each SST file gets a parity file, from which a failed read repairs it in place. After more
 //! damage, a [`Salvage`] copies the readable rows to a new store.
 //!
+//! # Encryption
+//! With a key, RocksDB encrypts all its files. The journal and the parity files are computed from
+//! those, so they hold only ciphertext too.
+//!
 //! # Full disk
 //! The engine never rejects a write because of low disk space. Callers do that before anything is
 //! committed, and committed writes may use the [reserve](Options::free_bytes_min). When the reserve
@@ -32,6 +36,7 @@ mod clock;
 mod continuity;
 mod corruption_flag;
 mod disk_full;
+mod encryption;
 mod engine;
 mod error;
 mod inventory;

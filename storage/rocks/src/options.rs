@@ -1,5 +1,7 @@
 //! Configuration of the RocksDB engine.
 
+use std::path::PathBuf;
+
 use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +43,10 @@ pub struct Options {
     /// synced write. A node uses it to detect that its disk lost synced writes in a power cut.
     /// Losses within the last interval go undetected.
     pub mark_interval_ms: u64,
+    /// File with the master keys for encryption at rest, from `kontiki key generate`. Keep it
+    /// outside the data volume. An empty data directory is then encrypted; one with unencrypted
+    /// data stays unencrypted. Default: no encryption.
+    pub key_file: Option<PathBuf>,
     /// Declares that the data directory is on an encrypted volume. It encrypts nothing. If all
     /// nodes declare it, SQS queues report encryption by default.
     pub volume_encrypted: bool,
@@ -61,6 +67,7 @@ impl Default for Options {
             open_files_max: 512,
             batch_bytes_max: 64 * MIB,
             mark_interval_ms: 1000,
+            key_file: None,
             volume_encrypted: false,
         }
     }

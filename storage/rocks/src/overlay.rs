@@ -10,14 +10,16 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
+use kontiki_encryption::Key;
 use kontiki_storage::Error;
 
+use crate::encryption::{has_invalid_header, truncate_torn_logs};
 use crate::engine::{Purpose, RocksEngine, Store};
 use crate::inventory::Inventory;
 use crate::journal;
 use crate::mark::{self, DurabilityMark};
 use crate::options::Options;
-use crate::parity;
+use crate::{parity, wal};
 
 /// A writable store that starts with the rows of another one.
 pub struct Overlay {
@@ -30,15 +32,15 @@ pub struct Overlay {
 
 impl Overlay {
     /// Creates the directory `dir`, and opens in it an overlay of the store in `source`. The source
-    /// must not change while the overlay is in use.
+    /// must not change while the overlay is in use. Both are encrypted with `key`, if there is one.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the source is too damaged to open, and I/O errors.
-    pub fn open(source: &Path, dir: &Path) -> Result<Self, Error> {
+    pub fn open(source: &Path, dir: &Path, key: Option<&Key>) -> Result<Self, Error> {
         populate(source, dir).map_err(|error| {
             Error::io(format!("copying {} to {}", source.display(), dir.display()), error)
         })?;
-        let damage = tolerate_damage(dir)?;
+        let damage = tolerate_damage(dir, key)?;
         // Several overlays may be open at once, within the default limit of open files.
         let options = Options {
             block_cache_bytes: 16 << 20,
@@ -48,7 +50,7 @@ impl Overlay {
             batch_bytes_max: 1 << 30,
             ..Options::default()
         };
-        let store = Store::open(dir, options, Purpose::Overlay)?;
+        let store = Store::open(dir, options, key, Purpose::Overlay)?;
         let synced = store.mark.lock().unwrap_or_else(PoisonError::into_inner).sequence();
         let lost = crate::engine::lost_writes(source, store.db.latest_sequence_number(), synced);
         // No reclaimer: it would rewrite the source's SST files into the overlay.
@@ -77,9 +79,9 @@ fn populate(source: &Path, dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces a corrupt `durable.mark`, and writes the intact part of the journal back into the WAL.
-/// Returns the first damage found.
-fn tolerate_damage(dir: &Path) -> Result<Option<Error>, Error> {
+/// Replaces a corrupt `durable.mark`, drops files that cannot be decrypted, and writes the
+/// intact part of the journal back into the WAL. Returns the first damage found.
+fn tolerate_damage(dir: &Path, key: Option<&Key>) -> Result<Option<Error>, Error> {
     let mut damage = None;
     let mut tolerate = |result: Result<(), Error>| match result {
         Err(error) if error.is_corrupt() => {
@@ -90,12 +92,24 @@ fn tolerate_damage(dir: &Path) -> Result<Option<Error>, Error> {
     };
     tolerate(DurabilityMark::open(dir, true).map(drop))?;
     DurabilityMark::open(dir, false)?;
-    let mut inventory = Inventory::open(dir, true)?;
+    let mut inventory = Inventory::open(dir, true, key)?;
+    let failed = |error| Error::io(format!("preparing {}", dir.display()), error);
+    truncate_torn_logs(dir, key).map_err(failed)?;
+    let identity = Some(dir.join("IDENTITY")).filter(|path| path.exists());
+    for path in wal::files(dir).map(|(_, entry)| entry.path()).chain(identity) {
+        let file = File::options().read(true).write(true).open(&path).map_err(failed)?;
+        if has_invalid_header(&file, key).map_err(failed)? {
+            let name = path.file_name().unwrap_or_default().display().to_string();
+            // RocksDB writes a missing IDENTITY again, but refuses a missing WAL file.
+            let removed = if name == "IDENTITY" { fs::remove_file(&path) } else { file.set_len(0) };
+            removed.map_err(failed)?;
+            tolerate(Err(Error::corrupt(name, "invalid encryption header")))?;
+        }
+    }
     let restored = journal::restore(dir, &journal::read(dir, false)?);
     let is_restorable = restored.is_ok();
     tolerate(restored)?;
     tolerate(journal::read(dir, inventory.has_journal()).map(drop))?;
-    let failed = |error| Error::io(format!("preparing {}", dir.display()), error);
     inventory.set_journal(false).map_err(failed)?;
     // A restorable journal stays, because its sync markers reveal writes that were lost after it.
     if !is_restorable {
@@ -110,6 +124,7 @@ mod tests {
     use std::path::PathBuf;
 
     use kontiki_storage::Family;
+    use kontiki_storage::conformance::test_key;
     use kontiki_storage::engine::Order;
 
     use super::*;
@@ -156,7 +171,8 @@ mod tests {
             }
         }
         let before = contents(&source);
-        let Overlay { engine, damage } = Overlay::open(&source, &root.path().join("o")).unwrap();
+        let Overlay { engine, damage } =
+            Overlay::open(&source, &root.path().join("o"), test_key().as_ref()).unwrap();
         assert!(damage.is_none(), "{damage:?}");
         put(&engine, 15);
         engine.store.db.flush_cf(engine.store.handle(Family::State)).unwrap();
@@ -170,7 +186,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let source = after_power_cut(root.path());
         fs::remove_file(source.join(journal::FILE)).unwrap();
-        let Overlay { engine, damage } = Overlay::open(&source, &root.path().join("o")).unwrap();
+        let Overlay { engine, damage } =
+            Overlay::open(&source, &root.path().join("o"), test_key().as_ref()).unwrap();
         assert!(damage.is_some_and(|error| error.is_corrupt()));
         assert_eq!(numbers(engine.as_ref(), Family::State, Order::Forward), Vec::from_iter(0..11));
     }

@@ -8,12 +8,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use kontiki_encryption::Key;
 use kontiki_storage::Error;
 
 use crate::inventory::Inventory;
 use crate::mark::DurabilityMark;
 use crate::sync_marker::SyncMarkers;
-use crate::{journal, wal, wal_links};
+use crate::{encryption, journal, wal, wal_links};
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
@@ -25,6 +26,7 @@ const FAILURES_MAX: u32 = 3;
 /// `mark` the highest synced sequence number, which RocksDB must then recover.
 pub fn prepare(
     dir: &Path,
+    key: Option<&Key>,
     mark: &mut DurabilityMark,
     inventory: &mut Inventory,
 ) -> Result<(), Error> {
@@ -33,14 +35,15 @@ pub fn prepare(
         return Err(Error::corrupt(dir.display().to_string(), "write-ahead log is missing"));
     }
     let copies = journal::read(dir, inventory.has_journal())?;
+    encryption::truncate_torn_logs(dir, key).map_err(failed)?;
     journal::restore(dir, &copies)?;
-    if let Some(markers) = SyncMarkers::load(dir)? {
-        let synced = markers.scan_logs(dir)?.max(markers.highest_in(&copies));
+    if let Some(markers) = SyncMarkers::load(dir, key)? {
+        let synced = markers.scan_logs(dir, key)?.max(markers.scan_journal(dir, key, &copies)?);
         // Save the highest synced sequence number now, because RocksDB is about to delete the WAL
         // that it was read from. The next open needs it to detect lost writes.
         mark.advance(synced).and_then(|()| mark.sync()).map_err(failed)?;
     }
-    wal_links::link(dir);
+    wal_links::link(dir, key);
     inventory.set_journal(false).and_then(|()| journal::remove(dir)).map_err(failed)
 }
 

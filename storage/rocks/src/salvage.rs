@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use kontiki_encryption::Key;
 use kontiki_storage::engine::{Gap, KeyRange, SalvageCondition};
 use kontiki_storage::{Engine as _, Error, Family, WriteBatch};
 use rocksdb::{ErrorKind, ReadOptions};
@@ -82,7 +83,7 @@ impl Store {
         // A flag that exists already means that the salvage has failed.
         let flag = self.db.path().join(FLAG_FILE);
         if condition.is_some_and(|holds| !flag.exists() && holds(self))
-            && fs::write(&flag, format!("{error}\n")).is_ok()
+            && File::create(&flag).is_ok()
         {
             let reason = || format!("{error}; the next start salvages the other rows");
             let _ = self.poison.set(self.salvage.reason.get_or_init(reason).clone());
@@ -107,11 +108,11 @@ impl Salvage {
     ///
     /// # Errors
     /// The store cannot be opened, a read fails with an I/O error, or disk space is lacking.
-    pub fn run(dir: &Path, work: &Path) -> Result<Self, Error> {
+    pub fn run(dir: &Path, work: &Path, key: Option<&Key>) -> Result<Self, Error> {
         fs::create_dir(work).map_err(|e| Error::io(format!("creating {}", work.display()), e))?;
-        let source = Overlay::open(dir, &work.join("source"))?;
+        let source = Overlay::open(dir, &work.join("source"), key)?;
         let options = Options { journal_bytes: 0, free_bytes_min: 0, ..Options::default() };
-        let engine = RocksEngine::open(&work.join(NEW_DIR), options)?;
+        let engine = RocksEngine::open(&work.join(NEW_DIR), options, key)?;
         let mut gaps = Vec::new();
         for family in Family::ALL {
             let ranges = copy_family(&source.engine.store, &engine.store, family)?;
@@ -213,6 +214,7 @@ fn midpoint(range: &KeyRange) -> Option<Bytes> {
 /// Temporary files cannot be removed, or the replacement cannot be made durable.
 pub fn salvage_if_requested(
     dir: &Path,
+    key: Option<&Key>,
     prepare: impl FnOnce(&Salvage) -> Result<(), Error>,
 ) -> Result<(), Error> {
     // `dir` may be a link to another file system. If it is missing or unreadable, opening tells.
@@ -222,7 +224,7 @@ pub fn salvage_if_requested(
     if dir.join(FLAG_FILE).exists() {
         remove_work(&work).map_err(failed)?;
         tracing::warn!(dir = %dir.display(), "an SST file is damaged; copying the readable rows");
-        match replace(&dir, &work, prepare) {
+        match replace(&dir, &work, key, prepare) {
             Ok(gaps) => tracing::warn!(gaps, "salvaged the readable rows; check the disk"),
             Err(error) => tracing::error!(%error, "cannot salvage the rows; keeping the old files"),
         }
@@ -234,9 +236,10 @@ pub fn salvage_if_requested(
 fn replace(
     dir: &Path,
     work: &Path,
+    key: Option<&Key>,
     prepare: impl FnOnce(&Salvage) -> Result<(), Error>,
 ) -> Result<usize, Error> {
-    let salvage = Salvage::run(dir, work)?;
+    let salvage = Salvage::run(dir, work, key)?;
     if let Some(lost_writes) = &salvage.source.damage {
         return Err(lost_writes.clone());
     }

@@ -14,15 +14,17 @@
 //! A marker is stored as RocksDB "log data", which uses no sequence number and which every release
 //! skips during replay.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read};
+use std::fs::{File, OpenOptions};
+use std::io::{self, ErrorKind, Read};
 use std::ops::RangeInclusive;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use kontiki_encryption::Key;
 use kontiki_storage::Error;
 use memchr::memmem;
 
+use crate::encryption::{self, FileCipher};
 use crate::{journal, wal};
 
 const TAG_BYTES: usize = 16;
@@ -44,10 +46,9 @@ pub struct SyncMarkers {
 
 impl SyncMarkers {
     /// Reads the store's id. Returns `None` if it has none yet: RocksDB writes it on open.
-    pub fn load(dir: &Path) -> Result<Option<Self>, Error> {
+    pub fn load(dir: &Path, key: Option<&Key>) -> Result<Option<Self>, Error> {
         let path = dir.join("IDENTITY");
-        let id = journal::none_if_missing(fs::read(&path))
-            .map_err(|e| Error::io(format!("reading {}", path.display()), e))?;
+        let id = journal::none_if_missing(encryption::read(&path, key)).map_err(failed(&path))?;
         Ok(id.and_then(|id| id.last_chunk().copied()).map(|tag| Self { tag }))
     }
 
@@ -63,7 +64,7 @@ impl SyncMarkers {
 
     /// Returns the highest synced sequence number recorded in the WAL data `bytes`, or 0. Searches
     /// the raw bytes, because the WAL's record headers may be corrupt.
-    pub fn highest_in(self, bytes: &[u8]) -> u64 {
+    fn highest_in(self, bytes: &[u8]) -> u64 {
         let sequence_at = |at: usize| {
             let marker = bytes.get(at..at + MARKER_BYTES)?;
             let sequence = u64::from_le_bytes(*marker[TAG_BYTES..].first_chunk()?);
@@ -74,33 +75,69 @@ impl SyncMarkers {
 
     /// Returns the highest synced sequence number recorded in any WAL file. Also patches invalid
     /// record headers, so that RocksDB's recovery stops at them.
-    pub fn scan_logs(self, dir: &Path) -> Result<u64, Error> {
-        wal::files(dir).try_fold(0, |highest, (_, entry)| {
-            let path = entry.path();
-            let failed = |e| Error::io(format!("checking {}", path.display()), e);
-            let log = OpenOptions::new().read(true).write(true).open(&path).map_err(failed)?;
-            Ok(self.scan_log(&log).map_err(failed)?.max(highest))
-        })
+    pub fn scan_logs(self, dir: &Path, key: Option<&Key>) -> Result<u64, Error> {
+        let mut highest = 0;
+        for path in wal::files(dir).map(|(_, entry)| entry.path()) {
+            let visit = |block: &[u8]| highest = highest.max(self.highest_in(block));
+            patch_log(&path, key, visit).map_err(failed(&path))?;
+        }
+        Ok(highest)
     }
 
-    fn scan_log(self, log: &File) -> io::Result<u64> {
+    /// Returns the highest synced sequence number recorded in the journal's `bytes`.
+    pub fn scan_journal(self, dir: &Path, key: Option<&Key>, bytes: &[u8]) -> Result<u64, Error> {
+        if key.is_none() {
+            return Ok(self.highest_in(bytes));
+        }
+        // Copies of a WAL file that RocksDB has deleted cannot be decrypted, but are obsolete.
         let mut highest = 0;
-        let mut block = Vec::with_capacity(LOG_BLOCK_BYTES);
-        for offset in (0u64..).step_by(LOG_BLOCK_BYTES) {
-            block.clear();
-            if log.take(LOG_BLOCK_BYTES as u64).read_to_end(&mut block)? == 0 {
-                break;
-            }
-            highest = highest.max(self.highest_in(&block));
-            if let Some(at) = invalid_type(&block) {
-                // Overwrite the invalid record type with a valid one, so that RocksDB finds a bad
-                // checksum and stops here. With an invalid type, it could skip the rest of the
-                // block or loop forever.
-                log.write_all_at(&[*RECORD_TYPES.start()], offset + at as u64)?;
+        for (number, entry) in wal::files(dir) {
+            let path = entry.path();
+            let cipher = File::open(&path).and_then(|log| FileCipher::read(&log, key));
+            let cipher = cipher.map_err(failed(&path))?;
+            for (from, copy) in journal::unverified_copies(bytes).filter(|it| it.0.file == number) {
+                let mut copy = copy.to_vec();
+                cipher.apply(from.offset, &mut copy);
+                highest = highest.max(self.highest_in(&copy));
             }
         }
         Ok(highest)
     }
+}
+
+/// An invalid encryption header is corruption, because it hides all of the file's markers.
+fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
+    move |error| {
+        if error.kind() == ErrorKind::InvalidData {
+            return Error::corrupt(path.display().to_string(), error.to_string());
+        }
+        Error::io(format!("checking {}", path.display()), error)
+    }
+}
+
+/// Passes each block of a WAL file to `visit`, and patches the first invalid record type in it.
+pub fn patch_log(path: &Path, key: Option<&Key>, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
+    let log = &OpenOptions::new().read(true).write(true).open(path)?;
+    let cipher = FileCipher::read(log, key)?;
+    let mut block = Vec::with_capacity(LOG_BLOCK_BYTES);
+    for offset in (encryption::header_bytes(key)..).step_by(LOG_BLOCK_BYTES) {
+        block.clear();
+        if log.take(LOG_BLOCK_BYTES as u64).read_to_end(&mut block)? == 0 {
+            break;
+        }
+        cipher.apply(offset, &mut block);
+        visit(&block);
+        if let Some(at) = invalid_type(&block) {
+            // Overwrite the invalid record type with a valid one, so that RocksDB finds a bad
+            // checksum and stops here. With an invalid type, it could skip the rest of the
+            // block or loop forever. In an encrypted file, this is the only reuse of a keystream:
+            // it can reveal one byte of a write that was lost.
+            let (mut kind, at) = ([*RECORD_TYPES.start()], offset + at as u64);
+            cipher.apply(at, &mut kind);
+            log.write_all_at(&kind, at)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the position of the first invalid record type in a WAL block, if any.

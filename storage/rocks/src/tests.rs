@@ -3,5 +3,5 @@
 mod corruption;
 pub(crate) mod engine;
 mod erase;
-mod power_cut;
+pub(crate) mod power_cut;
 mod space;

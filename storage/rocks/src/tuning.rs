@@ -1,5 +1,6 @@
 //! RocksDB configuration.
 
+use kontiki_encryption::Key;
 use kontiki_storage::Family;
 use rocksdb::statistics::StatsLevel;
 use rocksdb::{
@@ -15,8 +16,11 @@ const TOMBSTONE_LIMITS: &str =
     "memtable_max_range_deletions=500;memtable_op_scan_flush_trigger=32768";
 
 /// Returns the database-wide options. Statistics are collected in the returned value.
-pub fn database(options: &Options) -> rocksdb::Options {
+pub fn database(options: &Options, key: Option<&Key>) -> rocksdb::Options {
     let mut db = rocksdb::Options::default();
+    if let Some(key) = key {
+        db.set_env(&crate::encryption::environment(key));
+    }
     db.create_if_missing(true);
     db.create_missing_column_families(true);
     db.set_paranoid_checks(true);

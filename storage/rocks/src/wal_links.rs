@@ -7,7 +7,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use crate::{journal, wal};
+use kontiki_encryption::Key;
+
+use crate::{encryption, journal, wal};
 
 const EXTENSION: &str = "kept";
 
@@ -18,19 +20,17 @@ const EMPTY_LOG_BYTES: u64 = 7 + 12;
 /// Creates hard links to the WAL files and the journal (a copy of the WAL's tail), keeping any
 /// links from earlier recovery attempts. A failure is only logged, because some file systems don't
 /// support hard links.
-pub fn link(dir: &Path) {
-    if let Err(error) = try_link(dir) {
+pub fn link(dir: &Path, key: Option<&Key>) {
+    if let Err(error) = try_link(dir, encryption::header_bytes(key) + EMPTY_LOG_BYTES) {
         tracing::warn!(dir = %dir.display(), %error,
             "failed to hard-link the write-ahead log; no copy will remain if it is corrupt");
     }
 }
 
-fn try_link(dir: &Path) -> io::Result<()> {
+fn try_link(dir: &Path, empty_bytes: u64) -> io::Result<()> {
     let logs = wal::files(dir).map(|(_, entry)| entry.path());
     for path in logs.chain([dir.join(journal::FILE)]) {
-        if journal::none_if_missing(fs::metadata(&path))?
-            .is_some_and(|it| it.len() > EMPTY_LOG_BYTES)
-        {
+        if journal::none_if_missing(fs::metadata(&path))?.is_some_and(|it| it.len() > empty_bytes) {
             let mut link = path.clone().into_os_string();
             link.push(format!(".{EXTENSION}"));
             journal::none_if_missing(fs::remove_file(&link))?;

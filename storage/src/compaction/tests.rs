@@ -386,7 +386,8 @@ fn a_segment_that_cannot_be_removed_does_not_block_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let options =
         files::Options { segment_bytes: 4 << 10, free_bytes_min: 0, ..Default::default() };
-    let payloads = Arc::new(Files::open(dir.path(), options).unwrap());
+    let payloads =
+        Arc::new(Files::open(dir.path(), options, crate::conformance::test_key()).unwrap());
     let append = |_| payloads.append(SHARD, &[vec![1; 3_000].into()]).unwrap()[0].segment;
     let [first, _, _, newest] = [(); 4].map(append);
     // Removing a file fails if the path is a directory, even with all permissions.

@@ -41,7 +41,10 @@ fn payloads_in_files_conform() {
                 open_files_max: 3,
             };
             Box::new(move || {
-                Arc::new(Files::open(dir.path(), options.clone()).expect("open failed"))
+                Arc::new(
+                    Files::open(dir.path(), options.clone(), crate::conformance::test_key())
+                        .expect("open failed"),
+                )
             })
         });
     }

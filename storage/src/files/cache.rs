@@ -31,7 +31,7 @@ pub struct Evictions(Mutex<(Vec<PayloadLocation>, u64)>);
 
 impl Evictions {
     /// Adds payloads. Returns the sorted ranges to drop, once enough have been collected.
-    pub fn add(&self, locations: &[PayloadLocation]) -> Vec<FileRange> {
+    pub fn add(&self, locations: &[PayloadLocation], is_encrypted: bool) -> Vec<FileRange> {
         let mut guard = self.0.lock().expect("lock is not poisoned");
         let (pending, bytes) = &mut *guard;
         pending.extend_from_slice(locations);
@@ -41,17 +41,17 @@ impl Evictions {
         }
         let (due, _) = std::mem::take(&mut *guard);
         drop(guard);
-        merge(due)
+        merge(due, is_encrypted)
     }
 }
 
 /// Returns the ranges of adjacent frames that are long enough to drop.
-fn merge(mut locations: Vec<PayloadLocation>) -> Vec<FileRange> {
+fn merge(mut locations: Vec<PayloadLocation>, is_encrypted: bool) -> Vec<FileRange> {
     locations.sort_unstable();
     let mut ranges: Vec<FileRange> = Vec::new();
     for at in locations {
         let start = u64::from(at.offset);
-        let end = start + format::frame_bytes(at.length as usize);
+        let end = start + format::frame_bytes(at.length as usize, is_encrypted);
         match ranges.last_mut() {
             Some((segment, last)) if *segment == at.segment && last.end == start => last.end = end,
             Some(_) | None => ranges.push((at.segment, start..end)),
@@ -88,17 +88,18 @@ mod tests {
     #[test]
     fn only_the_given_frames_are_dropped_and_only_once() {
         let evictions = Evictions::default();
-        assert!(evictions.add(&[frame(1, MIB, MIB), frame(2, 4 * MIB, MIB)]).is_empty());
-        let ranges = evictions.add(&[frame(1, 0, MIB), frame(1, 3 * MIB, MIB), frame(3, 0, 5_000)]);
+        assert!(evictions.add(&[frame(1, MIB, MIB), frame(2, 4 * MIB, MIB)], false).is_empty());
+        let ranges =
+            evictions.add(&[frame(1, 0, MIB), frame(1, 3 * MIB, MIB), frame(3, 0, 5_000)], false);
         let range =
             |segment, start: u64, end: u64| (SegmentId(segment), (start << 20)..(end << 20));
         assert_eq!(ranges, [range(1, 0, 2), range(1, 3, 4), range(2, 4, 5)]);
-        assert!(evictions.add(&[frame(3, MIB, MIB)]).is_empty());
+        assert!(evictions.add(&[frame(3, MIB, MIB)], false).is_empty());
     }
 
     #[test]
     fn the_number_of_collected_payloads_is_limited() {
         let frames: Vec<_> = (0..1_024).map(|number| frame(1, number * 100, 100)).collect();
-        assert_eq!(Evictions::default().add(&frames), [(SegmentId(1), 0..102_400)]);
+        assert_eq!(Evictions::default().add(&frames, false), [(SegmentId(1), 0..102_400)]);
     }
 }

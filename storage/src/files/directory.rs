@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kontiki_encryption::Key;
 use rustix::fs::{FallocateFlags, FlockOperation};
 use rustix::io::Errno;
 
@@ -26,6 +27,7 @@ pub struct Directory {
     /// Minimum free disk space in bytes.
     free_bytes_min: u64,
     recent: SpaceCache,
+    key: Option<Key>,
 }
 
 /// Whether the error means that the disk is full or the quota is exhausted.
@@ -40,7 +42,7 @@ pub fn segment_path(directory: &Path, segment: SegmentId) -> PathBuf {
 
 impl Directory {
     /// Opens and locks the directory, creating it if it is missing.
-    pub fn open(path: &Path, free_bytes_min: u64) -> Result<Self, Error> {
+    pub fn open(path: &Path, free_bytes_min: u64, key: Option<Key>) -> Result<Self, Error> {
         let op = || format!("opening {}", path.display());
         fs::create_dir_all(path).map_err(|e| Error::io(op(), e))?;
         let file = File::open(path).map_err(|e| Error::io(op(), e))?;
@@ -48,7 +50,17 @@ impl Directory {
             let text = format!("locking {} (is another node using it?)", path.display());
             Error::io(text, e.into())
         })?;
-        Ok(Self { path: path.to_owned(), file, free_bytes_min, recent: SpaceCache::default() })
+        Ok(Self { path: path.to_owned(), file, free_bytes_min, recent: SpaceCache::default(), key })
+    }
+
+    /// Returns the key of an encrypted directory.
+    pub fn key(&self) -> Option<&Key> {
+        self.key.as_ref()
+    }
+
+    /// Whether payloads are stored encrypted.
+    pub fn is_encrypted(&self) -> bool {
+        self.key.is_some()
     }
 
     /// Returns the path of a segment's file.
@@ -89,7 +101,11 @@ impl Directory {
             Err(e) => return Err(error(e)),
         };
         let filled = bytes.map_or(Ok(()), |bytes| allocate(&file, bytes)).and_then(|()| {
-            positional_io::write(&file, &mut [io::IoSlice::new(&format::file_header(id))], 0)
+            positional_io::write(
+                &file,
+                &mut [io::IoSlice::new(&format::file_header(id, self.key()))],
+                0,
+            )
         });
         match filled {
             Ok(()) => Ok(file),

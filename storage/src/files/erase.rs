@@ -21,13 +21,13 @@ const CHUNK_BYTES: usize = 256 << 10;
 const SYNC_BYTES: u64 = 2 << 20;
 
 /// Returns the non-empty byte ranges before `end` that the frames of `live` do not cover.
-fn gaps(live: &[PayloadLocation], end: u64) -> Vec<Range<u64>> {
+fn gaps(live: &[PayloadLocation], end: u64, is_encrypted: bool) -> Vec<Range<u64>> {
     assert!(live.is_sorted(), "an unsorted payload would be erased");
     let (mut gaps, mut from) = (Vec::new(), FILE_HEADER_BYTES as u64);
     for at in live {
         let start = u64::from(at.offset);
         gaps.push(from..start.min(end));
-        from = from.max(start + format::frame_bytes(at.length as usize));
+        from = from.max(start + format::frame_bytes(at.length as usize, is_encrypted));
     }
     gaps.push(from..end);
     gaps.retain(|gap| !gap.is_empty());
@@ -51,7 +51,7 @@ impl Files {
         live: &[PayloadLocation],
     ) -> Result<u64, Error> {
         self.check_not_poisoned()?;
-        let gaps = gaps(live, end);
+        let gaps = gaps(live, end, self.directory.is_encrypted());
         if gaps.is_empty() {
             return Ok(0);
         }
@@ -75,8 +75,12 @@ impl<'a> Target<'a> {
             return Err(failed(std::io::Error::other("the file has another hard link; remove it")));
         }
         let target = Self { files, segment, file, written: 0, unsynced: 0 };
-        format::check_file_header(&target.read(FILE_HEADER_BYTES, 0)?, segment)
-            .map_err(|reason| Error::corrupt(target.name(), reason))?;
+        format::check_file_header(
+            &target.read(FILE_HEADER_BYTES, 0)?,
+            segment,
+            files.directory.key(),
+        )
+        .map_err(|reason| Error::corrupt(target.name(), reason))?;
         Ok(target)
     }
 

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use kontiki_encryption::Key;
 use rustix::fs::FlockOperation;
 
 use super::directory::segment_path;
@@ -16,20 +17,21 @@ use crate::payload::PayloadLocation;
 #[derive(Debug)]
 pub struct SegmentReader {
     directory: PathBuf,
+    key: Option<Key>,
     _lock: File,
 }
 
 impl SegmentReader {
-    /// Opens a directory and takes a shared lock on it.
+    /// Opens a directory and takes a shared lock on it. An encrypted one needs its `key`.
     ///
     /// # Errors
     /// The directory is missing or unreadable, or a node has it open.
-    pub fn open(directory: &Path) -> Result<Self, Error> {
+    pub fn open(directory: &Path, key: Option<Key>) -> Result<Self, Error> {
         let shown = directory.display();
         let lock = File::open(directory).map_err(|e| Error::io(format!("opening {shown}"), e))?;
         rustix::fs::flock(&lock, FlockOperation::NonBlockingLockShared)
             .map_err(|e| Error::io(format!("locking {shown} (is a node using it?)"), e.into()))?;
-        Ok(Self { directory: directory.to_owned(), _lock: lock })
+        Ok(Self { directory: directory.to_owned(), key, _lock: lock })
     }
 
     /// Reads a payload and verifies its checksum.
@@ -40,7 +42,7 @@ impl SegmentReader {
         let path = segment_path(&self.directory, at.segment);
         let what = || format!("payload at offset {} of {}", at.offset, path.display());
         let file = File::open(&path).map_err(|e| Error::unreadable(what(), e))?;
-        read_payload(&file, at, what)
+        read_payload(&file, at, self.key.as_ref(), what)
     }
 }
 
@@ -48,14 +50,15 @@ impl SegmentReader {
 pub(super) fn read_payload(
     file: &File,
     at: PayloadLocation,
+    key: Option<&Key>,
     what: impl Fn() -> String,
 ) -> Result<Bytes, Error> {
-    let length = FRAME_HEADER_BYTES + at.length as usize;
-    let frame = positional_io::read(file, length, u64::from(at.offset))
+    let length = format::frame_bytes(at.length as usize, key.is_some()) as usize;
+    let mut frame = positional_io::read(file, length, u64::from(at.offset))
         .map_err(|e| Error::unreadable(what(), e.into()))?;
     if frame.len() < length {
         return Err(Error::corrupt(what(), "unexpected end of file"));
     }
-    format::check_frame(&frame, &at).map_err(|reason| Error::corrupt(what(), reason))?;
-    Ok(Bytes::from(frame).slice(FRAME_HEADER_BYTES..))
+    format::open_frame(&mut frame, &at, key).map_err(|reason| Error::corrupt(what(), reason))?;
+    Ok(Bytes::from(frame).slice(FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + at.length as usize))
 }

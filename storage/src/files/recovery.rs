@@ -54,7 +54,7 @@ fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<RecoveredSegme
         return Ok(None);
     }
     let header = positional_io::read(&file, FILE_HEADER_BYTES, 0).map_err(|e| error(e.into()))?;
-    if let Err(why) = format::check_file_header(&header, id) {
+    if let Err(why) = format::check_file_header(&header, id, directory.key()) {
         tracing::error!(file = %path.display(), why, "invalid segment header");
         return Ok(Some(RecoveredSegment { id, bytes: length, corruption: Some(why) }));
     }
@@ -122,7 +122,7 @@ fn frames_end(file: &File, segment: SegmentId, length: u64) -> Result<u64, Errno
     while let Ok(offset) = u32::try_from(end) {
         let header = positional_io::read(file, FRAME_HEADER_BYTES, end)?;
         let Some((at, _)) = format::decode_frame_header(&header, segment, offset) else { break };
-        let next = end + format::frame_bytes(at.length as usize);
+        let next = end + FRAME_HEADER_BYTES as u64 + u64::from(at.length);
         if next > length {
             break;
         }

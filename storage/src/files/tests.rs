@@ -9,9 +9,10 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use super::format::{FILE_HEADER_BYTES, FRAME_HEADER_BYTES};
+use super::format::{self, FILE_HEADER_BYTES, FRAME_HEADER_BYTES};
 use super::{Files, Options};
 use crate::Error;
+use crate::conformance::test_key;
 use crate::id::{SegmentId, ShardId};
 use crate::payload::{PayloadLocation, Payloads};
 
@@ -22,7 +23,11 @@ fn test_options() -> Options {
 }
 
 fn open(dir: &Path) -> Files {
-    Files::open(dir, test_options()).unwrap()
+    Files::open(dir, test_options(), test_key()).unwrap()
+}
+
+fn frame_bytes(length: usize) -> u64 {
+    format::frame_bytes(length, test_key().is_some())
 }
 
 fn payload(n: u8, length: usize) -> Bytes {
@@ -100,10 +105,25 @@ fn appended_payloads_are_readable_and_survive_reopening() {
 }
 
 #[test]
+fn an_encrypted_segment_shows_neither_payloads_nor_their_checksums() {
+    let (dir, key) = (tempfile::tempdir().unwrap(), kontiki_encryption::Key::generate());
+    let open = |key| Files::open(dir.path(), test_options(), key).unwrap();
+    let at = append(&open(Some(key.clone())), 1, 100);
+    let stored = fs::read(path(dir.path(), at.segment)).unwrap();
+    for secret in [&payload(1, 8)[..], &at.crc.to_be_bytes()] {
+        assert!(!stored.windows(secret.len()).any(|window| window == secret));
+    }
+    for other in [None, Some(kontiki_encryption::Key::generate())] {
+        assert!(open(other).read(at).unwrap_err().is_corrupt());
+    }
+    assert_eq!(open(Some(key)).read(at).unwrap(), payload(1, 100));
+}
+
+#[test]
 fn a_directory_cannot_be_opened_twice() {
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());
-    let error = Files::open(dir.path(), test_options()).unwrap_err();
+    let error = Files::open(dir.path(), test_options(), test_key()).unwrap_err();
     assert!(error.to_string().contains("another node"), "{error}");
     drop(files);
     open(dir.path());
@@ -151,7 +171,8 @@ fn frames_after_a_corrupt_one_are_kept() {
     };
     assert_eq!(files.read(all[0]).unwrap(), payload(0, 6000));
     assert!(reason(all[1]).contains("invalid frame header"), "{}", reason(all[1]));
-    assert!(reason(all[2]).contains("CRC"), "{}", reason(all[2]));
+    let mismatch = if test_key().is_some() { "decryption failed" } else { "CRC" };
+    assert!(reason(all[2]).contains(mismatch), "{}", reason(all[2]));
     assert!(reason(all[2]).contains("00000000000000000001.segment"), "{}", reason(all[2]));
     assert_eq!(files.read(all[3]).unwrap(), payload(3, 6000));
     // Reading fails if the location's checksum or offset does not match what is stored.
@@ -195,7 +216,7 @@ fn an_oversized_payload_gets_its_own_segment() {
     assert!(all[0].segment < all[1].segment && all[1].segment < all[2].segment);
     assert_eq!(files.read(all[1]).unwrap(), payload(2, 300_000));
     let info = files.segments()[1];
-    let frame = (FRAME_HEADER_BYTES + 300_000) as u64;
+    let frame = frame_bytes(300_000);
     assert_eq!((info.id, info.bytes), (all[1].segment, FILE_HEADER_BYTES as u64 + frame));
 }
 
@@ -249,7 +270,7 @@ fn a_full_disk_rejects_only_appends() {
     drop(files);
 
     let full = Options { free_bytes_min: u64::MAX / 2, ..test_options() };
-    let files = Files::open(dir.path(), full.clone()).unwrap();
+    let files = Files::open(dir.path(), full.clone(), test_key()).unwrap();
     assert!(files.segments().iter().all(|segment| segment.sealed), "no segment is created");
     assert!(files.append(SHARD, &[payload(4, 100)]).unwrap_err().is_full());
     assert!(files.append(SHARD, &[payload(4, 100)]).unwrap_err().is_full(), "must not be poisoned");
@@ -257,7 +278,8 @@ fn a_full_disk_rejects_only_appends() {
     sync(&files).unwrap();
     assert!(files.remove(before.segment).unwrap());
     drop(files);
-    let files = Files::open(dir.path(), Options { preallocate: false, ..full }).unwrap();
+    let files =
+        Files::open(dir.path(), Options { preallocate: false, ..full }, test_key()).unwrap();
     assert!(files.append(SHARD, &[payload(4, 100)]).unwrap_err().is_full());
 }
 
@@ -287,7 +309,9 @@ fn segments_are_removed_unless_they_are_pinned() {
 #[test]
 fn sync_is_skipped_without_new_appends() {
     let dir = tempfile::tempdir().unwrap();
-    let files = Files::open(dir.path(), Options { preallocate: false, ..test_options() }).unwrap();
+    let files =
+        Files::open(dir.path(), Options { preallocate: false, ..test_options() }, test_key())
+            .unwrap();
     sync(&files).unwrap();
     assert_eq!(files.stats().syncs, 0);
     for n in 0..5 {
@@ -300,8 +324,8 @@ fn sync_is_skipped_without_new_appends() {
     sync(&files).unwrap();
     sync(&files).unwrap();
     assert_eq!(files.stats().syncs, 1);
-    let frames = 5 * (40_000 + FRAME_HEADER_BYTES) + 10 + FRAME_HEADER_BYTES;
-    assert_eq!(files.stats().appended_bytes, frames as u64);
+    let frames = 5 * frame_bytes(40_000) + frame_bytes(10);
+    assert_eq!(files.stats().appended_bytes, frames);
 }
 
 #[test]
@@ -403,7 +427,8 @@ fn erasure_overwrites_only_unused_payloads_before_its_end() {
     fs::remove_file(link).unwrap();
 
     // An interrupted erasure has covered only a part of the file.
-    assert_eq!(files.erase(segment, u64::from(all[1].offset), &[]).unwrap(), 5_000);
+    let stored = frame_bytes(5_000) - FRAME_HEADER_BYTES as u64;
+    assert_eq!(files.erase(segment, u64::from(all[1].offset), &[]).unwrap(), stored);
     drop(files);
     let files = open(dir.path());
     assert!(files.erase(segment, end, &live).unwrap() >= 15_000);

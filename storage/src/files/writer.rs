@@ -5,6 +5,8 @@ use std::io::IoSlice;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_encryption::PayloadCipher;
+use rustix::io::Errno;
 
 use super::directory::{self, Directory};
 use super::format::{self, FILE_HEADER_BYTES};
@@ -13,6 +15,9 @@ use super::{Options, positional_io};
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::payload::PayloadLocation;
+
+/// The capacity that the buffer for encrypted frames keeps after a larger append.
+const SEALED_BYTES_KEPT: usize = 4 << 20;
 
 /// The segment that receives appends.
 #[derive(Debug)]
@@ -24,6 +29,9 @@ struct ActiveSegment {
     limit: u64,
     /// Whether this segment file is already listed for the next sync.
     dirty: bool,
+    cipher: Option<PayloadCipher>,
+    /// The buffer in which frames are encrypted.
+    sealed: Vec<u8>,
 }
 
 /// The files that the next sync must make durable.
@@ -101,7 +109,8 @@ impl Writer {
         self.unsynced.directory = true;
         let end = FILE_HEADER_BYTES as u64;
         table.insert(id, file.clone(), end, space.unwrap_or(end));
-        let next = ActiveSegment { id, file, end, limit, dirty: false };
+        let cipher = directory.key().map(|key| PayloadCipher::new(key, id.0));
+        let next = ActiveSegment { id, file, end, limit, dirty: false, cipher, sealed: Vec::new() };
         if let Some(before) = self.active.replace(next) {
             rustix::fs::ftruncate(&before.file, before.end).map_err(|e| {
                 Error::io(format!("sealing {}", directory.path(before.id).display()), e.into())
@@ -120,14 +129,15 @@ impl Writer {
         shard: ShardId,
         payloads: &[(Bytes, u32)],
     ) -> Result<Vec<PayloadLocation>, Error> {
+        let frame_bytes = |it: &Bytes| format::frame_bytes(it.len(), directory.is_encrypted());
         if !options.preallocate {
-            let bytes = payloads.iter().map(|(p, _)| format::frame_bytes(p.len())).sum();
+            let bytes = payloads.iter().map(|(payload, _)| frame_bytes(payload)).sum();
             directory.check_space(bytes)?;
         }
         let mut locations = Vec::with_capacity(payloads.len());
         let mut rest = payloads;
         while let Some((first, _)) = rest.first() {
-            let frame = format::frame_bytes(first.len());
+            let frame = frame_bytes(first);
             if self.active.as_ref().is_none_or(|active| active.end + frame > active.limit) {
                 self.start_segment(directory, table, options, frame)?;
             }
@@ -158,7 +168,7 @@ impl ActiveSegment {
         let mut end = self.end;
         let mut frames = Vec::with_capacity(payloads.len());
         for (payload, crc) in payloads {
-            let next = end + format::frame_bytes(payload.len());
+            let next = end + format::frame_bytes(payload.len(), self.cipher.is_some());
             if next > self.limit {
                 break;
             }
@@ -168,14 +178,10 @@ impl ActiveSegment {
                 length: u32::try_from(payload.len()).expect("larger payloads were rejected"),
                 crc: *crc,
             };
-            frames.push((at, format::frame_header(&at, shard), payload));
+            frames.push((at, payload));
             end = next;
         }
-        let mut buffers: Vec<IoSlice<'_>> = frames
-            .iter()
-            .flat_map(|(_, header, payload)| [IoSlice::new(header), IoSlice::new(payload)])
-            .collect();
-        match positional_io::write(&self.file, &mut buffers, self.end) {
+        match self.write(shard, &frames) {
             Ok(()) => {}
             // The next append overwrites any partial write.
             Err(errno) if directory::is_full(errno) => return Err(directory.full_error()),
@@ -185,8 +191,26 @@ impl ActiveSegment {
             }
         }
         self.end = end;
-        locations.extend(frames.iter().map(|(at, ..)| *at));
+        locations.extend(frames.iter().map(|(at, _)| *at));
         Ok(())
+    }
+
+    fn write(&mut self, shard: ShardId, frames: &[(PayloadLocation, &Bytes)]) -> Result<(), Errno> {
+        let Some(cipher) = &self.cipher else {
+            let headers =
+                Vec::from_iter(frames.iter().map(|(at, _)| format::frame_header(at, shard)));
+            let mut buffers: Vec<IoSlice<'_>> = (headers.iter().zip(frames))
+                .flat_map(|(header, (_, payload))| [IoSlice::new(header), IoSlice::new(payload)])
+                .collect();
+            return positional_io::write(&self.file, &mut buffers, self.end);
+        };
+        for (at, payload) in frames {
+            format::seal_frame(cipher, at, shard, payload, &mut self.sealed);
+        }
+        let written = positional_io::write(&self.file, &mut [IoSlice::new(&self.sealed)], self.end);
+        self.sealed.clear();
+        self.sealed.shrink_to(SEALED_BYTES_KEPT);
+        written
     }
 }
 

@@ -44,6 +44,13 @@ pub fn own_binary() -> PathBuf {
     profile.join("kontiki-under-test")
 }
 
+/// Returns the key file of all nodes, if the environment variable `TEST_ENCRYPTED` is set.
+#[must_use]
+pub fn key_file() -> Option<PathBuf> {
+    let path = || Path::new(env!("CARGO_MANIFEST_DIR")).join("test-only.key");
+    std::env::var_os("TEST_ENCRYPTED").map(|_| path())
+}
+
 /// The settings of a node that stay the same across restarts.
 #[derive(Debug, Clone)]
 pub struct NodeSpec {
@@ -128,6 +135,7 @@ impl Node {
             "--registry-listen=off".to_owned(),
             format!("--initial-members={members}"),
         ];
+        arguments.extend(key_file().map(|it| format!("--set=storage.key_file={}", it.display())));
         if let Some(config) = config {
             let path = spec.log.with_extension("toml");
             fs::write(&path, config).unwrap_or_else(|e| panic!("{}: {e}", path.display()));

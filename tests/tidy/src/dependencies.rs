@@ -8,7 +8,7 @@ use crate::repository::TextFile;
 /// The workspace's crates without the prefix `kontiki-`, from the lowest layer to the highest. A
 /// crate may depend on its own layer and those below it, also in its tests.
 const LAYERS: &[&[&str]] = &[
-    &["checks", "filter", "formats", "proto", "records", "routing", "text"],
+    &["checks", "encryption", "filter", "formats", "proto", "records", "routing", "text"],
     CLIENTS,
     &["storage"],
     &["raft", "state", "storage-rocks"],
@@ -65,6 +65,7 @@ const EXCLUSIVE: &[(&str, &[&str])] = &[
     ("checks", &["simulation"]),
     ("rocksdb", &["storage-rocks"]),
     ("librocksdb-sys", &["storage-rocks"]),
+    ("aes", &["encryption"]),
     ("openraft", &["raft"]),
     ("turmoil", &["simulation"]),
     // The benchmarks and the simulation use it as a client.

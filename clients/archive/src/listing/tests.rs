@@ -80,3 +80,22 @@ async fn a_later_backup_without_a_manifest_is_reported() {
     let NewestBackup { name, incomplete, .. } = newest(&target).await.unwrap();
     assert_eq!((name.as_str(), incomplete), (OLDER, vec![NEWER.to_owned()]));
 }
+
+#[tokio::test]
+async fn a_backdated_or_swapped_manifest_is_corrupt_with_the_key() {
+    let key = kontiki_encryption::Key::generate();
+    let signed = |time_ms| Manifest::read(&manifest(time_ms)).unwrap().sign(None, Some(&key));
+    let (older, newer) = (signed(1_000), signed(2_000));
+    let mut backdated = newer.clone();
+    backdated.time_ms = 0;
+    let names = [&older, &newer].map(Manifest::original_name);
+    for (last, is_genuine) in [(newer, true), (backdated, false), (older.clone(), false)] {
+        let backups = [(&*names[0], older.clone().seal().1), (&*names[1], last.seal().1)];
+        let (_dir, target) = target(&backups).await;
+        let verified = verify(&target.with_keys(Some(key.clone().into())), None).await;
+        match verified {
+            Ok((name, _)) => assert!(is_genuine && name == names[1]),
+            Err(error) => assert!(!is_genuine && error.to_string().contains(&names[1]), "{error}"),
+        }
+    }
+}

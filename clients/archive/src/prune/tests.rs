@@ -4,8 +4,8 @@ use kontiki_client::v1::{BackupPart, BeginBackupResponse};
 use tempfile::TempDir;
 
 use super::*;
-use crate::file::FileBuilder;
-use crate::manifest::ShardFiles;
+use crate::file::{self, FileBuilder};
+use crate::manifest::{File, Reused, ShardFiles, format_timestamp};
 use crate::verify;
 
 fn target() -> (TempDir, Target) {
@@ -20,10 +20,10 @@ async fn store(target: &Target, cluster_id: &str, second: i64) -> CreatedBackup 
     let name = format!("{}-abababab", format_timestamp(time_ms));
     let mut builder = FileBuilder::default();
     builder.push(&BackupPart::default());
-    let (bytes, entry) = builder.pack().unwrap();
+    let (bytes, entry) = builder.pack(None).unwrap();
     target.put(&file::path(&name, 0, 0), bytes).await.unwrap();
     let response = BeginBackupResponse { cluster_id, time_ms, ..BeginBackupResponse::default() };
-    let shards = vec![ShardFiles { shard: 0, files: vec![entry] }];
+    let shards = vec![ShardFiles { shard: 0, files: vec![entry], index: None }];
     let (manifest, bytes) = Manifest::new("ab".repeat(16), &response, shards).seal();
     target.put(&manifest::path(&name), bytes.into()).await.unwrap();
     CreatedBackup { name, manifest }
@@ -137,4 +137,87 @@ async fn other_files_in_an_abandoned_backup_are_kept() {
     assert_eq!(prune(&target, &created, keep(5)).await.deleted, [abandoned.as_str()]);
     assert!(!dir.path().join(file::path(&abandoned, 0, 0)).exists());
     assert!(kept.iter().all(|path| path.exists()));
+}
+
+/// Stores a backup that consists of the file of `full`.
+async fn store_incremental(target: &Target, full: &CreatedBackup, second: i64) -> CreatedBackup {
+    let mut manifest = full.manifest.clone();
+    let reused = Some(Reused { backup: full.name.clone(), number: 0, parts: 0..1, rows: 0 });
+    manifest.shards[0].files[0] = File { reused, ..manifest.shards[0].files[0].clone() };
+    manifest.time_ms = second * 1_000;
+    let (manifest, bytes) = manifest.sign(Some(full.manifest.own_set()), None).seal();
+    let name = manifest.original_name();
+    target.put(&manifest::path(&name), bytes.into()).await.unwrap();
+    CreatedBackup { name, manifest }
+}
+
+/// Stores a full backup that begins another set than those of [`store`].
+async fn store_other_set(target: &Target, second: i64) -> CreatedBackup {
+    let (cluster_id, time_ms) = ("ours".to_owned(), second * 1_000);
+    let response = BeginBackupResponse { cluster_id, time_ms, ..BeginBackupResponse::default() };
+    let (manifest, bytes) = Manifest::new("cd".repeat(16), &response, Vec::new()).seal();
+    target.put(&manifest::path(&manifest.original_name()), bytes.into()).await.unwrap();
+    CreatedBackup { name: manifest.original_name(), manifest }
+}
+
+#[tokio::test]
+async fn a_set_is_deleted_only_when_none_of_its_incremental_backups_is_kept() {
+    let (_dir, target) = target();
+    let full = store(&target, "ours", 1).await;
+    let first = store_incremental(&target, &full, 2).await;
+    let second = store_incremental(&target, &full, 3).await;
+    let report = prune(&target, &second, keep(1)).await;
+    assert_eq!(
+        (report.deleted, report.needed),
+        (vec![], vec![full.name.clone(), first.name.clone()])
+    );
+    let created = store_other_set(&target, 4).await;
+    assert!(prune(&target, &created, keep(2)).await.deleted.is_empty());
+    verify(&target, Some(&second.name)).await.unwrap();
+    assert_eq!(
+        prune(&target, &created, keep(1)).await.deleted,
+        [full.name, first.name, second.name]
+    );
+    assert_eq!(target.list_directories().await.unwrap(), [created.name]);
+}
+
+#[tokio::test]
+async fn a_renamed_damaged_or_unfinished_incremental_backup_keeps_its_base() {
+    for state in ["renamed", "damaged", "unfinished"] {
+        let (dir, target) = target();
+        let full = store(&target, "ours", 1).await;
+        let name = store_incremental(&target, &full, 2).await.name;
+        let path = |file: &str| dir.path().join(file);
+        let changed = match state {
+            "renamed" => std::fs::rename(path(&name), path("before-upgrade")),
+            "damaged" => std::fs::write(path(&manifest::path(&name)), "{"),
+            _ => std::fs::rename(path(&manifest::path(&name)), path(&marker_path(&name))),
+        };
+        changed.unwrap();
+        let later = store_incremental(&target, &full, 3).await.name;
+        let report = prune(&target, &store_other_set(&target, 4).await, keep(1)).await;
+        assert_eq!(
+            (report.deleted, report.needed),
+            (vec![later], vec![full.name.clone()]),
+            "{state}"
+        );
+        verify(&target, Some(&full.name)).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_incremental_backup_finds_a_renamed_base_and_misses_a_deleted_one() {
+    let (dir, target) = target();
+    let full = store(&target, "ours", 1).await;
+    let incremental = store_incremental(&target, &full, 2).await;
+    crate::base::check_reused_files(&target, &incremental.manifest).await.unwrap();
+    std::fs::rename(dir.path().join(&full.name), dir.path().join("before-upgrade")).unwrap();
+    verify(&target, Some(&incremental.name)).await.unwrap();
+    std::fs::remove_dir_all(dir.path().join("before-upgrade")).unwrap();
+    for error in [
+        verify(&target, Some(&incremental.name)).await.unwrap_err(),
+        crate::base::check_reused_files(&target, &incremental.manifest).await.unwrap_err(),
+    ] {
+        assert!(error.to_string().contains(&file::path(&full.name, 0, 0)), "{error}");
+    }
 }

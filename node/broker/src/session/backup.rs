@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kontiki_access::{Kind, Right};
 use kontiki_cluster::backup::{
-    BackupContents, BackupId, BackupInfo, BackupPartStream, RestoreStatus, Row,
+    BackupContents, BackupId, BackupInfo, BackupPartStream, KnownRange, RestoreStatus, Row,
 };
 use kontiki_shards::Error;
 use kontiki_state::catalog::backup::is_access_row;
@@ -45,8 +45,23 @@ impl Session {
         replica: (ShardId, NodeId),
         after: Bytes,
     ) -> Result<BackupPartStream, Error> {
+        self.read_backup_changes(backup, replica, after, Vec::new()).await
+    }
+
+    /// Like [`read_backup`](Self::read_backup), but reads only the changes in `known` ranges, if
+    /// there are any.
+    ///
+    /// # Errors
+    /// The ranges are invalid, or the node has no such copy or is unreachable.
+    pub async fn read_backup_changes(
+        &self,
+        backup: BackupId,
+        replica: (ShardId, NodeId),
+        after: Bytes,
+        known: Vec<KnownRange>,
+    ) -> Result<BackupPartStream, Error> {
         let call = self.caller.start(Verb::ReadBackup, "")?;
-        let result = self.services.backups.read(backup, replica, after).await;
+        let result = self.services.backups.read(backup, replica, after, known).await;
         call.finish(result)
     }
 

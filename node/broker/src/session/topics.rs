@@ -258,7 +258,7 @@ impl Session {
         self.services.node.catalog.read(|catalog| Some(catalog.cluster()?.origin_id().to_owned()))
     }
 
-    /// Whether every node declares that its data is encrypted at rest.
+    /// Whether the data of every node is encrypted at rest.
     #[must_use]
     pub fn is_encrypted_at_rest(&self) -> bool {
         self.services.node.catalog.read(|catalog| catalog.is_encrypted_at_rest())

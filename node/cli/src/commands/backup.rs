@@ -1,34 +1,28 @@
 //! `kontiki backup`: backs up a cluster to a directory or S3, and restores it into a new cluster.
 
+mod progress;
+
 use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kontiki_archive::{
     BackupState, CreatedBackup, Error, ListedBackup, Manifest, NewestBackup, Target,
 };
 use kontiki_broker::FeatureLevel;
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, latest, v1};
 use serde_json::{Value, json};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::output::{self, line};
-use super::{CommandError, Globals};
+use super::{CommandError, Globals, key};
 
 /// Subcommands of `kontiki backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
     /// Create a point-in-time backup of the whole cluster while it is running
-    Create {
-        /// Backup location: a directory or s3://BUCKET/PREFIX
-        target: String,
-        /// After a successful backup, delete all but the newest N backups of this cluster
-        ///
-        /// Backups of other clusters, and renamed or damaged backups are kept. The files of a
-        /// killed command are deleted after a day. If an old backup cannot be deleted, for example
-        /// because it is locked, a warning is printed.
-        #[arg(long, value_name = "N")]
-        keep: Option<NonZeroUsize>,
-    },
+    Create(CreateArgs),
     /// List backups, oldest first
     List {
         /// Backup location: a directory or s3://BUCKET/PREFIX
@@ -43,6 +37,33 @@ pub enum BackupCommand {
     Restore(BackupSelector),
 }
 
+/// Arguments of `kontiki backup create`.
+#[derive(Debug, Args)]
+pub struct CreateArgs {
+    /// Backup location: a directory or s3://BUCKET/PREFIX
+    target: String,
+    /// After a successful backup, delete all but the newest N backups of this cluster
+    ///
+    /// Backups that a kept one builds on, backups of other clusters, and renamed or damaged backups
+    /// are kept. The files of a killed command are deleted after a day. If an old backup cannot be
+    /// deleted, for example because it is locked, a warning is printed.
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+    /// Copy only what has changed since this cluster's newest backup in TARGET
+    ///
+    /// The new backup needs files of the earlier ones, back to the last full backup. If there is no
+    /// earlier backup with the same key, a full one is made.
+    #[arg(long)]
+    incremental: bool,
+    /// With --incremental, make a full backup if the last full one is at least this old
+    #[arg(long, value_name = "DURATION", default_value = "7d", requires = "incremental")]
+    #[arg(value_parser = humantime::parse_duration)]
+    full_every: Duration,
+    /// Encrypt the backup with the first key of this file; see `kontiki key generate`
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+}
+
 /// Arguments that select one backup.
 #[derive(Debug, Args)]
 pub struct BackupSelector {
@@ -51,13 +72,26 @@ pub struct BackupSelector {
     /// Backup name, as shown by `backup list` [default: the newest backup]
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
+    /// File with the key of an encrypted backup (repeatable)
+    #[arg(long, value_name = "FILE")]
+    key_file: Vec<PathBuf>,
+    /// Accept an unencrypted backup although --key-file is given
+    #[arg(long)]
+    allow_unencrypted: bool,
+}
+
+impl BackupSelector {
+    fn open(&self) -> Result<Target, CommandError> {
+        let target = Target::open(&self.target, false)?.with_keys(key::load(&self.key_file)?);
+        Ok(target.with_unencrypted_allowed(self.allow_unencrypted))
+    }
 }
 
 /// Runs a `kontiki backup` subcommand.
 pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(), CommandError> {
     let json = globals.is_json();
     match command {
-        BackupCommand::Create { target, keep } => Box::pin(create(&target, keep, globals)).await,
+        BackupCommand::Create(args) => Box::pin(create(args, globals)).await,
         BackupCommand::List { target } => {
             let backups = kontiki_archive::list(&Target::open(&target, false)?).await?;
             if json {
@@ -66,33 +100,36 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
             let columns = ["BACKUP", "CLUSTER", "ROWS", "BYTES", "STATE"];
             output::table(&columns, &backups.iter().map(row).collect::<Vec<_>>())
         }
-        BackupCommand::Verify(BackupSelector { target, backup }) => {
-            let target = Target::open(&target, false)?;
-            let name = resolve_backup_name(&target, backup).await?;
-            let (name, manifest) = kontiki_archive::verify(&target, Some(&name)).await?;
+        BackupCommand::Verify(selector) => {
+            let target = selector.open()?;
+            let name = resolve_backup_name(&target, selector.backup).await?;
+            let verify = kontiki_archive::verify(&target, Some(&name));
+            let (name, manifest) = progress::show("verifying", target.progress(), verify).await?;
             print_summary(json, "Verified", &name, &manifest, "; all files are intact")
         }
-        BackupCommand::Restore(BackupSelector { target, backup }) => {
-            let target = Target::open(&target, false)?;
+        BackupCommand::Restore(selector) => {
+            let target = selector.open()?;
             let admin = globals.client()?.admin();
-            let name = resolve_backup_name(&target, backup).await?;
+            let name = resolve_backup_name(&target, selector.backup).await?;
             warn_of_reused_ids(&admin).await;
-            let (name, manifest) = kontiki_archive::restore(&admin, &target, Some(&name)).await?;
+            let restore = kontiki_archive::restore(&admin, &target, Some(&name));
+            let (name, manifest) = progress::show("restoring", target.progress(), restore).await?;
             print_summary(json, "Restored", &name, &manifest, "; the cluster is ready")
         }
     }
 }
 
-async fn create(
-    target: &str,
-    keep: Option<NonZeroUsize>,
-    globals: &Globals,
-) -> Result<(), CommandError> {
-    let target = Target::open(target, true)?;
+async fn create(args: CreateArgs, globals: &Globals) -> Result<(), CommandError> {
+    let CreateArgs { target, keep, incremental, full_every, key_file } = args;
+    let keys = key::load(key_file.as_slice())?;
+    let target = Target::open(&target, true)?.with_keys(keys);
+    let full_every = if incremental { full_every } else { Duration::ZERO };
     let admin = globals.client()?.admin();
     let (mut first, mut second) = (Signals::new()?, Signals::new()?);
+    let create =
+        Box::pin(kontiki_archive::create_incremental(&admin, &target, full_every, first.recv()));
     let created = tokio::select! {
-        created = Box::pin(kontiki_archive::create(&admin, &target, first.recv())) => created?,
+        created = progress::show("copying", target.progress(), create) => created?,
         () = async { second.recv().await; second.recv().await } => {
             let text = "interrupted twice; `kontiki backup list` may show an incomplete backup";
             return Err(CommandError::failed(text));
@@ -137,6 +174,9 @@ async fn finish(
     {
         output::notice(&format!("warning: the metrics do not show backup {name}: {error}"));
     }
+    if manifest.key_id.is_none() {
+        warn_of_unencrypted_backup(admin, name).await;
+    }
     let mut document = manifest_json(name, manifest);
     let mut note = format!("; writes paused for {} ms", manifest.paused_ms);
     if let Some(keep) = keep {
@@ -147,6 +187,9 @@ async fn finish(
         }
         let deleted = output::counted(report.deleted.len() as u64, "old backup");
         note = format!("{note}; deleted {deleted}");
+        if !report.needed.is_empty() {
+            note = format!("{note}, and kept {} that later ones need", report.needed.len());
+        }
         document["deleted"] = json!(report.deleted);
         document["delete_errors"] = json!(errors);
     }
@@ -154,6 +197,17 @@ async fn finish(
         return output::json(&document);
     }
     print_summary(false, "Created", name, manifest, &note)
+}
+
+/// Warns if the nodes encrypt the data that the backup has in plain text.
+async fn warn_of_unencrypted_backup(admin: &Admin, name: &str) {
+    if let Ok(cluster) = admin.latest().describe_cluster(latest::DescribeClusterRequest {}).await
+        && cluster.nodes.iter().any(|node| !node.encryption_key_id.is_empty())
+    {
+        output::notice(&format!(
+            "warning: the cluster's data is encrypted, but backup {name} is not: pass --key-file"
+        ));
+    }
 }
 
 /// Returns the requested backup name, or that of the newest backup that has a manifest.
@@ -196,7 +250,19 @@ fn print_summary(
         return output::json(&manifest_json(name, manifest));
     }
     let (rows, bytes) = (manifest.rows(), manifest.bytes());
-    line(&format!("{verb} backup {name} ({rows} rows, {bytes} bytes){note}"))
+    line(&format!(
+        "{verb} backup {name} ({rows} rows, {bytes} bytes{}){note}",
+        properties(manifest)
+    ))
+}
+
+/// Describes an incremental or encrypted backup, each property after a comma.
+fn properties(manifest: &Manifest) -> String {
+    let own_bytes = manifest.own_bytes();
+    let incremental =
+        manifest.set.as_ref().map(|_| format!(", incremental with {own_bytes} new bytes"));
+    let key = manifest.key_id.as_ref().map(|id| format!(", encrypted with key {id}"));
+    incremental.into_iter().chain(key).collect()
 }
 
 fn manifest_json(name: &str, manifest: &Manifest) -> Value {
@@ -209,6 +275,9 @@ fn manifest_json(name: &str, manifest: &Manifest) -> Value {
         "shards": manifest.shards.len().saturating_sub(1),
         "rows": manifest.rows(),
         "bytes": manifest.bytes(),
+        "new_bytes": manifest.own_bytes(),
+        "incremental": manifest.set.is_some(),
+        "key_id": manifest.key_id,
         "paused_ms": manifest.paused_ms,
     })
 }
@@ -227,7 +296,7 @@ fn row(backup: &ListedBackup) -> Vec<String> {
     let (cluster, rows, bytes, state) = match &backup.state {
         BackupState::Complete(manifest) => {
             let (rows, bytes) = (manifest.rows().to_string(), manifest.bytes().to_string());
-            (manifest.cluster_id.as_str(), rows, bytes, "complete".to_owned())
+            (manifest.cluster_id.as_str(), rows, bytes, format!("complete{}", properties(manifest)))
         }
         BackupState::Incomplete => ("-", "-".to_owned(), "-".to_owned(), "incomplete".to_owned()),
         BackupState::Corrupt(reason) => {
@@ -241,7 +310,7 @@ impl From<Error> for CommandError {
     fn from(error: Error) -> Self {
         match error {
             Error::Cluster(error) => error.into(),
-            Error::Target(_) => Self::usage(error.to_string()),
+            Error::Target(_) | Error::Key(_) => Self::usage(error.to_string()),
             Error::NotFound(_) => Self::not_found(error.to_string()),
             Error::Corrupt(_) | Error::Store { .. } | Error::Interrupted => {
                 Self::failed(error.to_string())

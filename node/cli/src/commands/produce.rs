@@ -2,7 +2,7 @@
 
 mod file;
 mod input;
-mod progress;
+pub(super) mod progress;
 mod sender;
 
 use std::path::PathBuf;

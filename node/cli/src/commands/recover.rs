@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use kontiki_recover::{Error, Options};
 
-use super::{CommandError, Globals, output};
+use super::{CommandError, Globals, key, output};
 
 /// Arguments of `kontiki recover`.
 #[derive(Debug, Args)]
@@ -19,6 +19,12 @@ pub struct RecoverArgs {
     /// Directory for temporary files, up to 1 GiB per data directory [default: $TMPDIR or /tmp]
     #[arg(long, value_name = "FOLDER")]
     work_dir: Option<PathBuf>,
+    /// Key file of encrypted directories (repeatable). Its first key also encrypts the backup
+    #[arg(long, value_name = "FILE")]
+    key_file: Vec<PathBuf>,
+    /// Write an unencrypted backup although --key-file is given
+    #[arg(long, requires = "key_file")]
+    allow_unencrypted: bool,
 }
 
 /// Runs `kontiki recover`.
@@ -27,7 +33,9 @@ pub struct RecoverArgs {
 /// No backup was made, or it may lack acknowledged writes. The error includes the exit status.
 pub async fn run(args: RecoverArgs, globals: &Globals) -> Result<(), CommandError> {
     let work_dir = args.work_dir.unwrap_or_else(std::env::temp_dir);
-    let options = Options { directories: args.directories, target: args.to, work_dir };
+    let (keys, encrypts_backup) = (key::load(&args.key_file)?, !args.allow_unencrypted);
+    let options =
+        Options { directories: args.directories, target: args.to, work_dir, keys, encrypts_backup };
     let report = Box::pin(kontiki_recover::recover(&options)).await.map_err(command_error)?;
     let printed = match globals.is_json() {
         true => output::json(&serde_json::json!(report)),
@@ -51,6 +59,7 @@ fn command_error(error: Error) -> CommandError {
     match error {
         Error::Archive(error) => error.into(),
         Error::NotADataDirectory(_)
+        | Error::Key(_)
         | Error::InsideDataDirectory { .. }
         | Error::DifferentClusters { .. } => CommandError::usage(message),
         Error::NoData(_) => CommandError::not_found(message),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kontiki_broker::Error;
 use kontiki_broker::backup::{
-    BackupContents, BackupId, BackupInfo, BackupPart, RestoreStatus, Row,
+    BackupContents, BackupId, BackupInfo, BackupPart, KnownRange, RestoreStatus, Row,
 };
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::backup_server::Backup;
@@ -57,9 +57,11 @@ async fn read_backup(
     request: v1::ReadBackupRequest,
     _: Call,
 ) -> Result<PartStream, Error> {
-    let v1::ReadBackupRequest { backup_id, shard, node_id, after } = request;
+    let v1::ReadBackupRequest { backup_id, shard, node_id, after, known } = request;
     let of = (ShardId(shard), fields::node_id("node_id", node_id)?);
-    let parts = service.session.read_backup(parse_backup_id(&backup_id)?, of, after).await?;
+    let range = |it: v1::KnownRange| KnownRange { last_key: it.last_key, digest: it.digest };
+    let (backup, known) = (parse_backup_id(&backup_id)?, known.into_iter().map(range).collect());
+    let parts = service.session.read_backup_changes(backup, of, after, known).await?;
     let service = service.clone();
     let parts = ReceiverStream::new(parts).map(move |part| match part {
         Ok(_) if !service.session.client().is_current() => {
@@ -157,8 +159,8 @@ fn begin_response(begun: BackupInfo) -> v1::BeginBackupResponse {
 
 fn part_to_wire(part: BackupPart) -> v1::BackupPart {
     let row = |Row { key, value, payload }| v1::BackupRow { key, value, payload };
-    let BackupPart { rows, crc, last } = part;
-    v1::BackupPart { rows: rows.into_iter().map(row).collect(), crc, last }
+    let BackupPart { rows, crc, last, digest, unchanged } = part;
+    v1::BackupPart { rows: rows.into_iter().map(row).collect(), crc, last, digest, unchanged }
 }
 
 fn row_from_wire(row: v1::BackupRow) -> Row {

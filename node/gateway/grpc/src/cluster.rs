@@ -160,6 +160,8 @@ fn description_to_wire(described: ClusterDescription) -> v1::DescribeClusterResp
         version: node.version,
         disk_free_bytes: node.disk.map_or(0, |disk| disk.free_bytes),
         disk_total_bytes: node.disk.map_or(0, |disk| disk.total_bytes),
+        encryption_key_id: node.encryption.key_id.unwrap_or_default(),
+        volume_encrypted: node.encryption.has_encrypted_volume,
     };
     let shard = |shard: ShardDescription| v1::ShardDescription {
         health: Some(shard_health_to_wire(&shard)),
@@ -304,6 +306,7 @@ mod tests {
             version: "0.1.0".to_owned(),
             disk: Some(DiskSpace { free_bytes: 1, total_bytes: 2, low: false }),
             disk_stalled: false,
+            encryption: Default::default(),
         };
         let problem = Problem {
             kind: ProblemKind::NoLeader,

@@ -12,9 +12,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, anyhow};
 use kontiki_broker::cluster::IdentityError;
 use kontiki_broker::{Broker, StartError};
+use kontiki_encryption::KeyFile;
 use kontiki_raft::salvage::{Salvaged, is_useful};
 use kontiki_raft::{Committer, FatalError};
-use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec, VOLUME_ENCRYPTED_LABEL};
+use kontiki_state::catalog::{DiskId, FeatureRange, NodeEncryption, NodeSpec};
 use kontiki_storage::Engine;
 use kontiki_storage::error::UNREADABLE_ERRNOS;
 use kontiki_storage::files::Files;
@@ -99,6 +100,7 @@ pub struct Storage {
     /// The same store as `engine`, with its concrete type, so that it can be asked about corruption
     /// after a failure.
     rocks: Weak<RocksEngine>,
+    encryption: NodeEncryption,
 }
 
 impl Storage {
@@ -106,8 +108,21 @@ impl Storage {
     ///
     /// # Errors
     /// An I/O error occurred, or the data is corrupt.
-    pub async fn open(data_dir: &DataDir, config: &Config) -> Result<Self, Failure> {
+    pub async fn open(
+        data_dir: &DataDir,
+        config: &Config,
+        keys: Option<KeyFile>,
+    ) -> Result<Self, Failure> {
         let (rows, segments) = (data_dir.rows(), data_dir.segments());
+        // If a directory is unreadable, opening it reports the error.
+        let is_empty = [&rows, &segments].iter().all(|dir| has_file(dir).is_ok_and(|it| !it));
+        let key = super::keys::open(config, keys.as_ref(), is_empty)?;
+        let encryption = NodeEncryption {
+            key_id: key.as_ref().map(|key| key.master.to_string()),
+            has_key_file: keys.is_some(),
+            has_encrypted_volume: config.storage.volume_encrypted,
+        };
+        let key = key.map(|it| it.key);
         let (row_options, segment_options) = (config.storage.clone(), config.segments.clone());
         let opened =
             tokio::task::spawn_blocking(move || -> Result<Self, kontiki_storage::Error> {
@@ -122,18 +137,18 @@ impl Storage {
                         "the key-value store's files are missing",
                     ));
                 }
-                salvage_if_requested(&rows, |Salvage { source, engine, gaps }| {
+                salvage_if_requested(&rows, key.as_ref(), |Salvage { source, engine, gaps }| {
                     let (source, engine) = (source.engine.as_ref(), engine.as_ref());
                     Salvaged { source, engine, gaps }
                         .prepare_node(kontiki_state::salvage::fill_gaps)
                 })?;
-                let engine = RocksEngine::open(&rows, row_options)?;
+                let engine = RocksEngine::open(&rows, row_options, key.as_ref())?;
                 if engine.was_salvage_allowed() {
                     engine.allow_salvage(is_useful);
                 }
                 let rocks = Arc::downgrade(&engine);
-                let payloads = Arc::new(Files::open(&segments, segment_options)?);
-                Ok(Self { engine, payloads, rocks })
+                let payloads = Arc::new(Files::open(&segments, segment_options, key)?);
+                Ok(Self { engine, payloads, rocks, encryption })
             });
         let opened = opened.await.context("failed to open the data directory")?;
         opened.map_err(|error| StartError::Storage(error).into())
@@ -174,7 +189,7 @@ pub async fn broker(
     let rocks = Weak::clone(&storage.rocks);
     let dial = config.server.dial.fit_round_trip(&config.raft);
     let started = Broker::start(kontiki_broker::BrokerConfig {
-        spec: spec(config, gateways),
+        spec: spec(config, gateways, storage.encryption.clone()),
         engine: Arc::clone(&storage.engine),
         payloads: Arc::clone(&storage.payloads),
         dialer: Arc::new(PeerDialer::new(dial, security.default_guard(ListenerKind::Nodes))),
@@ -202,14 +217,12 @@ fn start_failure(error: StartError, storage: &Storage) -> Failure {
     error.into()
 }
 
-fn spec(config: &Config, gateways: Vec<(String, String)>) -> NodeSpec {
+fn spec(config: &Config, gateways: Vec<(String, String)>, encryption: NodeEncryption) -> NodeSpec {
     let node = &config.node;
     let advertised =
         |(name, listener): (&String, &ListenOptions)| (name.clone(), listener.advertised(node));
     let mut labels = node.labels.clone();
-    if config.storage.volume_encrypted {
-        labels.insert(VOLUME_ENCRYPTED_LABEL.to_owned(), true.to_string());
-    }
+    encryption.write_labels(&mut labels);
     NodeSpec {
         node: NodeId(node.id),
         // A placeholder id: at startup, the broker replaces it with the id of the node's data
@@ -359,7 +372,8 @@ mod tests {
         let data_dir = DataDir::lock(scratch.path()).unwrap();
         std::fs::create_dir(data_dir.segments()).unwrap();
         std::fs::write(data_dir.segments().join("segment"), "payload").unwrap();
-        let failure = Storage::open(&data_dir, &Config::default()).await.err().expect("refused");
+        let failure =
+            Storage::open(&data_dir, &Config::default(), None).await.err().expect("refused");
         assert_eq!(failure.status, Exit::Data.code(), "{failure}");
     }
 
@@ -370,7 +384,7 @@ mod tests {
         std::fs::create_dir(data_dir.segments()).unwrap();
         let mut config = Config::default();
         config.storage.free_bytes_min = 0;
-        assert!(Storage::open(&data_dir, &config).await.is_ok());
+        assert!(Storage::open(&data_dir, &config, None).await.is_ok());
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use super::bind::{ClientListener, Listeners};
 use super::components::{self, Storage};
 use super::data_dir::DataDir;
-use super::{listeners, preflight};
+use super::{keys, listeners, preflight};
 use crate::config::{Config, ListenProtocol};
 use crate::exit::{Exit, Failure};
 use crate::telemetry::{Metrics, Telemetry};
@@ -76,6 +76,8 @@ pub async fn run(config: Config) -> Result<(), Failure> {
 
 async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Result<(), Failure> {
     let mut signals = Signals::new()?;
+    // Before the lock file is written, so that a wrong key changes nothing on disk.
+    let keys = keys::load(&config)?;
     let data_dir = DataDir::lock(&config.node.data_dir)?;
     components::log_startup(&config, &config.node.data_dir);
     let metrics = Metrics::default();
@@ -100,7 +102,7 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
     });
 
     let storage = tokio::select! {
-        opened = Storage::open(&data_dir, &config) => opened?,
+        opened = Storage::open(&data_dir, &config, keys) => opened?,
         () = signals.recv() => return Ok(()),
     };
     metrics.storage(Arc::clone(&storage.engine), Arc::clone(&storage.payloads));

@@ -25,6 +25,7 @@ pub fn check(config: &Config, skip_files: bool) -> Result<(), Failure> {
         return check_addresses(config);
     }
     check_data_dir(&config.node.data_dir)?;
+    super::keys::load(config)?;
     run(config)?;
     config.access.check_files().map_err(usage)
 }

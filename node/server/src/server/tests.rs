@@ -11,10 +11,10 @@ use kontiki_storage_rocks::RocksEngine;
 async fn openrafts_suite_passes_on_files() {
     let open_storage = || {
         let dir = tempfile::tempdir().expect("temp dir is created");
-        let rows = RocksEngine::open(&dir.path().join("rows"), Default::default());
+        let rows = RocksEngine::open(&dir.path().join("rows"), Default::default(), None);
         let engine: Arc<dyn Engine> = rows.expect("an empty directory opens");
         let options = kontiki_storage::files::Options::default();
-        let files = Files::open(&dir.path().join("segments"), options);
+        let files = Files::open(&dir.path().join("segments"), options, None);
         let payloads: Arc<dyn Payloads> = Arc::new(files.expect("an empty directory opens"));
         (engine, payloads, dir)
     };

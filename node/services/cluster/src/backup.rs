@@ -4,17 +4,20 @@
 //! * `begin`: briefly pauses all shards to copy them; runs on the node that got the request
 //! * `copies`: each node's copies of the shards that it leads
 //! * `read`: streams the rows of a copy from the node that has it
+//! * `parts`: reads a copy, and skips the ranges that an earlier backup has
 //! * `record`: stores the time of the last complete backup
 //! * `restore`: writes rows into the shards of a new cluster
 
 mod begin;
 mod copies;
+mod parts;
 mod read;
 mod record;
 mod restore;
 
 use std::sync::Arc;
 
+pub use kontiki_proto::node::KnownRange;
 pub use kontiki_proto::node::snapshot_part::Row;
 use kontiki_shards::Node;
 pub use kontiki_state::restore::{BackupId, RestoreStatus};

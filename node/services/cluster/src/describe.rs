@@ -3,7 +3,7 @@
 
 use kontiki_proto::node::status_response;
 use kontiki_raft::ClockOffset;
-use kontiki_state::catalog::{Catalog, Node, NodeState, Placement};
+use kontiki_state::catalog::{Catalog, Node, NodeEncryption, NodeState, Placement};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
@@ -37,6 +37,8 @@ pub struct NodeDescription {
     pub disk: Option<DiskSpace>,
     /// Whether the node's disk syncs take longer than `raft.sync_stall_ms`.
     pub disk_stalled: bool,
+    /// The node's encryption at rest.
+    pub encryption: NodeEncryption,
 }
 
 impl NodeDescription {
@@ -266,6 +268,7 @@ fn describe_node(node: &Node, view: &ClusterView) -> NodeDescription {
         unreachable_since_ms,
         clock_offset_ms: None,
         version: report.map_or_else(String::new, |report| report.version.clone()),
+        encryption: NodeEncryption::from_labels(&node.spec.labels),
         disk_stalled: report.is_some_and(|report| report.disk_stalled),
         disk: report.filter(|report| report.total_bytes > 0 || report.low_disk).map(|report| {
             let (free_bytes, total_bytes) = (report.free_bytes, report.total_bytes);

@@ -193,6 +193,7 @@ impl Cluster {
             seen.problems.extend(problems::starting_shards(&starting));
             seen.problems.extend(slow);
             seen.problems.extend(problems::not_encrypted(catalog.untrue_encryption_claims()));
+            seen.problems.extend(problems::unencrypted_nodes(&seen.nodes));
             seen.problems.extend(halted::problems(&seen.shards, &starting, &halted));
             seen.damaged_batches = damage::batches(catalog, &view.reports);
             seen.problems.extend(damage::summaries(&seen.damaged_batches));

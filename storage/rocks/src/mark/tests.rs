@@ -1,8 +1,7 @@
 //! Tests of the file that records the last synced write: torn writes and I/O failures.
 
 use super::*;
-use crate::RocksEngine;
-use crate::tests::engine::{put, sync, test_options};
+use crate::tests::engine::{open_engine, put, sync, test_options};
 use kontiki_storage::{Engine, WriteBatch};
 
 #[test]
@@ -28,7 +27,7 @@ fn the_synced_slot_is_kept_until_the_other_is_synced() {
 #[test]
 fn repeated_mark_sync_failures_poison_the_store() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+    let engine = open_engine(dir.path(), test_options()).unwrap();
     let read_only = File::open(dir.path().join(FILE)).unwrap();
     engine.store.mark.lock().unwrap().file = Arc::new(read_only);
     put(&engine, 0);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kontiki_storage::conformance::test_key;
 use kontiki_storage::engine::Order;
 use kontiki_storage::{Engine as _, Error, Family, View as _, WriteBatch};
 use rand::rngs::SmallRng;
@@ -9,14 +10,14 @@ use rand::{Rng as _, SeedableRng as _};
 
 use super::code::{GROUPS_MIN, PAGE_BYTES};
 use super::*;
-use crate::tests::engine::{newest_file, numbers, put, test_options};
+use crate::tests::engine::{header_bytes, newest_file, numbers, open_engine, put, test_options};
 use crate::{Overlay, RocksEngine};
 
 const ROWS: u32 = 300;
 
 /// Creates a closed store with one SST file of incompressible rows, and returns that file.
 fn store_with_table(dir: &Path) -> PathBuf {
-    let engine = RocksEngine::open(dir, test_options()).unwrap();
+    let engine = open_engine(dir, test_options()).unwrap();
     let (mut batch, mut random) = (WriteBatch::new(), SmallRng::seed_from_u64(1));
     for n in 0..ROWS {
         let mut value = vec![0; 1_000];
@@ -36,7 +37,7 @@ fn invert(path: &Path, offset: usize, bytes: usize) {
 }
 
 fn open(dir: &Path) -> Arc<RocksEngine> {
-    RocksEngine::open(dir, test_options()).unwrap()
+    open_engine(dir, test_options()).unwrap()
 }
 
 fn assert_has_all_rows(engine: &RocksEngine) {
@@ -49,7 +50,8 @@ fn damage_anywhere_in_a_file_is_repaired() {
     let table = store_with_table(dir.path());
     let original = fs::read(&table).unwrap();
     let longest = GROUPS_MIN * PAGE_BYTES;
-    // The first block, a run of pages, and the footer, which RocksDB reads when it opens a store.
+    // The first block or the encryption header, a run of pages, and the footer, which RocksDB reads
+    // when it opens a store.
     for (offset, bytes) in [(10, 1), (5 * PAGE_BYTES, longest), (original.len() - 1, 1)] {
         invert(&table, offset, bytes);
         let engine = open(dir.path());
@@ -74,10 +76,10 @@ fn damage_beyond_the_parity_is_reported_and_changes_nothing() {
     for is_parity_damaged in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let table = store_with_table(dir.path());
-        invert(&table, 10, 1);
+        invert(&table, header_bytes() + 10, 1);
         match is_parity_damaged {
             true => invert(&parity_path(&table), 1_000, 1),
-            false => invert(&table, GROUPS_MIN * PAGE_BYTES, 1),
+            false => invert(&table, header_bytes() + GROUPS_MIN * PAGE_BYTES, 1),
         }
         let damaged = fs::read(&table).unwrap();
         assert!(open(dir.path()).get(Family::State, &[0; 4]).unwrap_err().is_corrupt());
@@ -108,7 +110,9 @@ fn an_overlay_reads_a_repaired_copy() {
     let table = store_with_table(&source);
     invert(&table, 20_000, 1);
     let damaged = fs::read(&table).unwrap();
-    assert_has_all_rows(&Overlay::open(&source, &root.path().join("overlay")).unwrap().engine);
+    assert_has_all_rows(
+        &Overlay::open(&source, &root.path().join("overlay"), test_key().as_ref()).unwrap().engine,
+    );
     assert!(fs::read(&table).unwrap() == damaged, "the source was changed");
 }
 

@@ -1,17 +1,18 @@
 //! Tests that a salvage keeps the current readable rows, and runs only when it is allowed.
 
 use kontiki_storage::View as _;
+use kontiki_storage::conformance::test_key;
 use kontiki_storage::engine::{Order, ScanLimit};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
 use super::*;
-use crate::tests::engine::{newest_file, numbers, test_options};
+use crate::tests::engine::{newest_file, numbers, open_engine, test_options};
 
 const ROWS: u32 = 2_000;
 
 fn open(dir: &Path) -> Arc<RocksEngine> {
-    RocksEngine::open(dir, test_options()).unwrap()
+    open_engine(dir, test_options()).unwrap()
 }
 
 /// Creates a closed store with two versions of each row, each in a file of its own. The newer file
@@ -45,7 +46,8 @@ fn only_rows_in_damaged_blocks_are_missing_and_no_old_value_returns() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("rows");
     damaged_store(&dir);
-    let Salvage { engine, gaps, .. } = Salvage::run(&dir, &root.path().join("work")).unwrap();
+    let Salvage { engine, gaps, .. } =
+        Salvage::run(&dir, &root.path().join("work"), test_key().as_ref()).unwrap();
     assert_eq!(gaps.len(), 2, "{gaps:?}");
     let is_in_gap = |n: &u32| gaps.iter().any(|gap| gap.range.contains(&n.to_be_bytes()));
     let expected = Vec::from_iter((0..ROWS).filter(|n| !is_in_gap(n)));
@@ -72,8 +74,9 @@ fn a_read_or_a_compaction_stops_the_store_and_the_next_start_replaces_it() {
         assert!(matches!(error, Error::Poisoned(_)), "{error}");
         assert!(engine.poison_reason().is_some() && engine.corruption().is_none());
         drop(engine);
-        salvage_if_requested(&dir, |_| Ok(())).unwrap();
-        salvage_if_requested(&dir, |_| panic!("the request is finished")).unwrap();
+        salvage_if_requested(&dir, test_key().as_ref(), |_| Ok(())).unwrap();
+        salvage_if_requested(&dir, test_key().as_ref(), |_| panic!("the request is finished"))
+            .unwrap();
         assert!(scan_all(&open(&dir)).unwrap().len() > 1_700);
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
     }
@@ -110,7 +113,10 @@ fn a_store_that_may_not_be_salvaged_keeps_its_files_and_runs() {
     assert!(!scan_all(&engine).unwrap_err().is_corrupt());
     drop(engine);
 
-    salvage_if_requested(&dir, |_| Err(Error::corrupt("a replica", "it has no peers"))).unwrap();
+    salvage_if_requested(&dir, test_key().as_ref(), |_| {
+        Err(Error::corrupt("a replica", "it has no peers"))
+    })
+    .unwrap();
     let engine = open(&dir);
     assert!(engine.was_salvage_allowed());
     engine.allow_salvage(|_| true);

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kontiki_storage::conformance::test_key;
 use kontiki_storage::engine::Order;
 use kontiki_storage::{Engine, Family, WriteBatch};
 use rand::rngs::SmallRng;
@@ -14,7 +15,8 @@ use rand::{Rng, SeedableRng};
 use crate::journal::{self, BLOCK};
 use crate::sync_marker::{LOG_BLOCK_BYTES, SyncMarkers};
 use crate::tests::engine::{
-    crash_image, newest_file, numbers, put, sync, test_options, with_journal,
+    crash_image, header_bytes, newest_file, numbers, open_engine, put, sync, test_options,
+    with_journal,
 };
 use crate::tests::power_cut::flush;
 use crate::{Options, RocksEngine, mark};
@@ -70,7 +72,7 @@ impl CrashFixture {
 
 /// Opens the store and returns the number of commits recovered, or `None` if it is corrupt.
 fn recovered(dir: &Path) -> Option<u32> {
-    let open = || RocksEngine::open(dir, Options { journal_bytes: 0, ..test_options() });
+    let open = || open_engine(dir, Options { journal_bytes: 0, ..test_options() });
     let engine = match open() {
         Ok(engine) => engine,
         Err(error) => {
@@ -92,7 +94,8 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 fn manifest(dir: &Path) -> PathBuf {
-    dir.join(fs::read_to_string(dir.join("CURRENT")).unwrap().trim_end())
+    let name = crate::encryption::read(&dir.join("CURRENT"), test_key().as_ref()).unwrap();
+    dir.join(str::from_utf8(&name).unwrap().trim_end())
 }
 
 #[test]
@@ -128,14 +131,15 @@ fn a_missing_truncated_or_zeroed_journal_is_detected() {
 fn a_wal_bit_flip_before_the_last_commit_is_detected() {
     let (fixture, mut random) = (CrashFixture::new(0), SmallRng::seed_from_u64(2));
     let before_last = fixture.ends[COMMITS as usize - 2];
-    let headers = [fixture.ends[5], fixture.ends[35], LOG_BLOCK_BYTES].map(|at| at..at + 8);
+    let second_block = header_bytes() + LOG_BLOCK_BYTES;
+    let headers = [fixture.ends[5], fixture.ends[35], second_block].map(|at| at..at + 8);
     let anywhere: Vec<usize> = (0..20).map(|_| random.random_range(0..before_last)).collect();
     for at in headers.into_iter().flatten().chain(anywhere) {
         let dir = fixture.power_cut();
         edit(&newest_file(&dir, "log"), |bytes| bytes[at] ^= 1 << random.random_range(0..8));
         assert!(matches!(recovered(&dir), None | Some(COMMITS)), "byte {at}");
     }
-    for (header, bit) in (0..8).flat_map(|bit| [(fixture.ends[5], bit), (LOG_BLOCK_BYTES, bit)]) {
+    for (header, bit) in (0..8).flat_map(|bit| [(fixture.ends[5], bit), (second_block, bit)]) {
         let dir = fixture.power_cut();
         edit(&newest_file(&dir, "log"), |bytes| bytes[header + 6] ^= 1 << bit);
         assert!(matches!(recovered(&dir), None | Some(COMMITS)), "bit {bit} of a record's type");
@@ -230,7 +234,7 @@ fn a_corrupt_manifest_or_current_file_is_detected() {
         std::thread::park_timeout(std::time::Duration::from_millis(5));
     }
     assert_eq!(recovered(&fixture.kill()), Some(COMMITS + 1));
-    for at in (0..length).step_by(13) {
+    for at in (0..header_bytes().min(44)).chain(header_bytes()..length).step_by(13) {
         let [flipped, truncated] = [fixture.kill(), fixture.kill()];
         edit(&manifest(&flipped), |bytes| bytes[at] ^= 0x40);
         edit(&manifest(&truncated), |bytes| bytes.truncate(at));
@@ -286,23 +290,24 @@ fn recovery_stops_at_a_zeroed_gap_in_the_wal() {
     // This write ends exactly at a WAL block boundary, so that the next block starts with a
     // complete record.
     let mut filler = WriteBatch::new();
-    let overhead = 7 + 12 + 7 + 30;
-    filler.put(Family::Log, vec![0], vec![1; 2 * LOG_BLOCK_BYTES - synced - overhead - 3]);
+    let (overhead, third_block) = (7 + 12 + 7 + 30, header_bytes() + 2 * LOG_BLOCK_BYTES);
+    filler.put(Family::Log, vec![0], vec![1; third_block - synced - overhead - 3]);
     fixture.engine.write(filler).unwrap();
     put(&fixture.engine, COMMITS + 1);
     sync(&fixture.engine);
     let dir = fixture.power_cut();
-    edit(&newest_file(&dir, "log"), |log| {
-        assert_eq!(log[2 * LOG_BLOCK_BYTES + 6], 1, "expected a full record type");
-        log[synced..2 * LOG_BLOCK_BYTES].fill(0);
-    });
+    let log = newest_file(&dir, "log");
+    let records = crate::encryption::read(&log, test_key().as_ref()).unwrap();
+    assert_eq!(records[2 * LOG_BLOCK_BYTES + 6], 1, "expected a full record type");
+    edit(&log, |log| log[synced..third_block].fill(0));
     assert_eq!(recovered(&dir), Some(COMMITS));
 }
 
 #[test]
 fn a_marker_of_another_store_in_a_row_is_ignored() {
     let (fixture, other) = (CrashFixture::new(0), CrashFixture::new(0));
-    let marker = SyncMarkers::load(&other.dir).unwrap().unwrap().encode(u64::MAX);
+    let marker =
+        SyncMarkers::load(&other.dir, test_key().as_ref()).unwrap().unwrap().encode(u64::MAX);
     let mut batch = WriteBatch::new();
     batch.put(Family::Log, vec![0], marker.to_vec());
     fixture.engine.write(batch).unwrap();
@@ -315,7 +320,7 @@ fn a_release_without_an_inventory_may_remove_the_journal() {
     let fixture = CrashFixture::new(64);
     let dir = fixture.kill();
     fs::remove_file(dir.join(journal::FILE)).unwrap();
-    let mut options = crate::tuning::database(&test_options());
+    let mut options = crate::tuning::database(&test_options(), test_key().as_ref());
     options.set_track_and_verify_wals_in_manifest(false);
     drop(rocksdb::DB::open_cf(&options, &dir, Family::ALL.map(Family::name)).unwrap());
     assert_eq!(recovered(&dir), Some(COMMITS));
@@ -327,7 +332,7 @@ fn a_journal_removed_by_an_interrupted_rollback_fails_open_until_the_old_release
     let dir = fixture.kill();
     fs::remove_file(dir.join(journal::FILE)).unwrap();
     assert_eq!(recovered(&dir), None);
-    let mut options = crate::tuning::database(&test_options());
+    let mut options = crate::tuning::database(&test_options(), test_key().as_ref());
     options.set_track_and_verify_wals_in_manifest(false);
     drop(rocksdb::DB::open_cf(&options, &dir, Family::ALL.map(Family::name)).unwrap());
     assert_eq!(recovered(&dir), Some(COMMITS));
@@ -345,14 +350,14 @@ fn wal_and_journal_links_remain_only_in_a_corrupt_store() {
     let fixture = CrashFixture::new(64);
     let [intact, corrupt] = [fixture.kill(), fixture.kill()];
     let log = newest_file(&corrupt, "log");
-    edit(&log, |bytes| bytes[100] ^= 1);
+    edit(&log, |bytes| bytes[header_bytes() + 100] ^= 1);
     let before = [log, corrupt.join(journal::FILE)].map(|path| fs::read(path).unwrap());
     for _ in 0..2 {
         assert_eq!(recovered(&corrupt), None);
         assert!(kept(&corrupt) == before, "{} files are kept", kept(&corrupt).len());
     }
     // Leave links to the WAL files behind, as a crash during recovery would.
-    crate::wal_links::link(&intact);
+    crate::wal_links::link(&intact, test_key().as_ref());
     assert_eq!(recovered(&intact), Some(COMMITS));
     assert!(kept(&intact).is_empty());
 }

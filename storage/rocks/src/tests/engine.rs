@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use kontiki_storage::conformance::test_key;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
 
@@ -15,8 +16,17 @@ pub fn test_options() -> Options {
     Options { free_bytes_min: 0, mark_interval_ms: 0, ..Options::default() }
 }
 
+pub fn open_engine(dir: &Path, options: Options) -> Result<Arc<RocksEngine>, Error> {
+    RocksEngine::open(dir, options, test_key().as_ref())
+}
+
+/// Returns the offset of the data in RocksDB's files.
+pub fn header_bytes() -> usize {
+    crate::encryption::header_bytes(test_key().as_ref()) as usize
+}
+
 pub fn with_journal(dir: &Path, options: Options) -> Arc<RocksEngine> {
-    let engine = RocksEngine::open(dir, options).unwrap();
+    let engine = open_engine(dir, options).unwrap();
     engine.allow_journal();
     engine
 }
@@ -63,7 +73,7 @@ pub fn newest_file(dir: &Path, extension: &str) -> PathBuf {
 }
 
 pub fn open_error(dir: &Path) -> Error {
-    RocksEngine::open(dir, test_options()).map(|_| ()).expect_err("opening must fail")
+    open_engine(dir, test_options()).map(|_| ()).expect_err("opening must fail")
 }
 
 #[test]
@@ -77,7 +87,7 @@ fn engine_passes_the_conformance_suite() {
 #[test]
 fn batches_scans_and_snapshots() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+    let engine = open_engine(dir.path(), test_options()).unwrap();
     (0..10).for_each(|n| put(&engine, n));
     let before = engine.snapshot();
     let mut batch = WriteBatch::new();
@@ -101,7 +111,7 @@ fn batches_scans_and_snapshots() {
 fn a_crash_keeps_a_prefix_and_lost_synced_writes_are_detected() {
     let dir = tempfile::tempdir().unwrap();
     let open = dir.path().join("open");
-    let engine = RocksEngine::open(&open, test_options()).unwrap();
+    let engine = open_engine(&open, test_options()).unwrap();
     (0..50).for_each(|n| put(&engine, n));
     sync(&engine);
     let marked = fs::metadata(newest_file(&open, "log")).unwrap().len();
@@ -113,11 +123,8 @@ fn a_crash_keeps_a_prefix_and_lost_synced_writes_are_detected() {
     fs::write(torn.join(crate::mark::FILE), durable_mark).unwrap();
     let short = crash_image(&open, &dir.path().join("short"));
 
-    let rows = numbers(
-        &*RocksEngine::open(&unsynced, test_options()).unwrap(),
-        Family::Log,
-        Order::Forward,
-    );
+    let rows =
+        numbers(&*open_engine(&unsynced, test_options()).unwrap(), Family::Log, Order::Forward);
     assert!(rows.len() >= 50 && rows.iter().copied().eq(0..rows.len() as u32));
 
     // Cut off the end of the WAL, which holds no write that is known to be synced. All earlier
@@ -127,7 +134,7 @@ fn a_crash_keeps_a_prefix_and_lost_synced_writes_are_detected() {
     assert!(length > marked + 100);
     fs::OpenOptions::new().write(true).open(&log).unwrap().set_len(length - 100).unwrap();
     let rows =
-        numbers(&*RocksEngine::open(&torn, test_options()).unwrap(), Family::State, Order::Forward);
+        numbers(&*open_engine(&torn, test_options()).unwrap(), Family::State, Order::Forward);
     assert!(rows.iter().copied().eq(0..79));
 
     // Truncate the WAL again, but in a copy where the lost write is known to have been synced. This
@@ -144,7 +151,7 @@ fn a_crash_keeps_a_prefix_and_lost_synced_writes_are_detected() {
 fn corruption_of_synced_data_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let open = |to: &str| dir.path().join(to);
-    let engine = RocksEngine::open(&open("rows"), test_options()).unwrap();
+    let engine = open_engine(&open("rows"), test_options()).unwrap();
     (0..500).for_each(|n| put(&engine, n));
     drop(engine);
     let flip = |path: &Path| {
@@ -158,7 +165,7 @@ fn corruption_of_synced_data_is_detected() {
     assert!(open_error(&wal).is_corrupt());
 
     // Recovery flushes the rows to SST files.
-    drop(RocksEngine::open(&open("rows"), test_options()).unwrap());
+    drop(open_engine(&open("rows"), test_options()).unwrap());
     let mut found = 0;
     for entry in fs::read_dir(open("rows")).unwrap() {
         let path = entry.unwrap().path();
@@ -167,7 +174,7 @@ fn corruption_of_synced_data_is_detected() {
             flip(&path);
         }
     }
-    match RocksEngine::open(&open("rows"), test_options()) {
+    match open_engine(&open("rows"), test_options()) {
         Err(error) => assert!(error.is_corrupt(), "{error}"),
         Ok(engine) => {
             for n in 0..500 {
@@ -187,7 +194,7 @@ fn corruption_of_synced_data_is_detected() {
 #[test]
 fn an_oversized_batch_is_rejected_without_poisoning() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+    let engine = open_engine(dir.path(), test_options()).unwrap();
     let mut batch = WriteBatch::new();
     batch.put(Family::State, key(4), vec![0; 65 << 20]);
     assert!(matches!(engine.write(batch), Err(Error::TooLarge { .. })));
@@ -198,7 +205,7 @@ fn an_oversized_batch_is_rejected_without_poisoning() {
 #[test]
 fn a_second_open_fails_without_touching_the_store() {
     let dir = tempfile::tempdir().unwrap();
-    let _engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+    let _engine = open_engine(dir.path(), test_options()).unwrap();
     assert!(open_error(dir.path()).to_string().contains("already open"));
     assert!(dir.path().join(crate::journal::FILE).exists());
 }
@@ -213,7 +220,7 @@ fn validation_names_the_invalid_option() {
 fn flushed_bytes_are_counted() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options { log_write_buffer_bytes: 1 << 16, ..test_options() };
-    let engine = RocksEngine::open(dir.path(), options).unwrap();
+    let engine = open_engine(dir.path(), options).unwrap();
     for n in 0..2000 {
         put(&engine, n);
     }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use kontiki_storage::conformance::test_key;
 use kontiki_storage::engine::{KeyRange, Order};
 use kontiki_storage::erasure::{Outcome, RowsRequest};
 use kontiki_storage::{Engine, Family, WriteBatch};
@@ -11,7 +12,9 @@ use memchr::memmem;
 
 use crate::RocksEngine;
 use crate::reclaim::erase;
-use crate::tests::engine::{crash_image, numbers, put, sync, test_options, with_journal};
+use crate::tests::engine::{
+    crash_image, header_bytes, numbers, put, sync, test_options, with_journal,
+};
 
 /// These have no repetitions, so compression leaves them as they are.
 const KEY: &[u8] = b"\xff\xff\xff\xffq7Zk2mXw9RbT";
@@ -61,8 +64,9 @@ fn holders(dir: &Path) -> Vec<String> {
     let has_secret = |bytes: Vec<u8>| {
         [&KEY[4..], VALUE].iter().any(|secret| memmem::find(&bytes, secret).is_some())
     };
+    let read = |path: &Path| crate::encryption::read(path, test_key().as_ref());
     let entries = fs::read_dir(dir).unwrap().map(Result::unwrap);
-    let found = entries.filter(|entry| fs::read(entry.path()).is_ok_and(has_secret));
+    let found = entries.filter(|entry| read(&entry.path()).is_ok_and(has_secret));
     found.map(|entry| entry.file_name().into_string().unwrap()).collect()
 }
 
@@ -79,7 +83,9 @@ fn with_secrets(dir: &Path) -> Arc<RocksEngine> {
     put_secrets();
     put_secrets();
     engine.store.update_parity();
-    for kind in [".sst", ".parity", ".log", "wal.journal", "MANIFEST"] {
+    let kinds = [".sst", ".log", "MANIFEST", ".parity", "wal.journal"];
+    // `holders` cannot decrypt the last two, which have no header.
+    for kind in &kinds[..if test_key().is_some() { 3 } else { 5 }] {
         assert!(holders(dir).iter().any(|name| name.contains(kind)), "{kind}");
     }
     engine
@@ -162,7 +168,7 @@ fn erasure_rewrites_only_files_near_changes_and_never_a_corrupt_one() {
     drop(engine);
     let path = dir.path().join(after[1].trim_start_matches('/'));
     let mut bytes = fs::read(&path).unwrap();
-    bytes[10] ^= 1;
+    bytes[header_bytes() + 10] ^= 1;
     fs::write(path, bytes).unwrap();
     let engine = open(dir.path());
     write(&engine, |batch| batch.delete(Family::State, 106_u32.to_be_bytes().to_vec()));

@@ -12,7 +12,8 @@ use rocksdb::statistics::Ticker;
 
 use crate::journal::{BLOCK, FILE};
 use crate::tests::engine::{
-    crash_image, newest_file, numbers, open_error, put, sync, test_options, with_journal,
+    crash_image, header_bytes, newest_file, numbers, open_engine, open_error, put, sync,
+    test_options, with_journal,
 };
 use crate::{Options, RocksEngine};
 
@@ -38,7 +39,9 @@ pub fn flush(engine: &RocksEngine, family: Family) {
 fn tear(dir: &Path, durable: usize, random: &mut SmallRng) {
     let log = newest_file(dir, "log");
     let mut bytes = fs::read(&log).unwrap();
-    bytes.truncate(random.random_range(durable..=bytes.len()));
+    // Losing everything that was not synced is the most common result.
+    let end = random.random_range(durable..=bytes.len());
+    bytes.truncate(if random.random_ratio(1, 3) { durable } else { end });
     bytes[durable..].chunks_mut(BLOCK).filter(|_| random.random()).for_each(|block| block.fill(0));
     fs::write(log, bytes).unwrap();
 }
@@ -72,7 +75,7 @@ fn every_synced_write_survives() {
             }
         }
         let (log, length) = log_end(&dir);
-        let durable = if log == durable.0 { durable.1 } else { 0 };
+        let durable = if log == durable.0 { durable.1 } else { header_bytes() };
         journaled += u32::from(durable < length);
         dir = crash_image(&dir, &root.path().join(cut.to_string()));
         tear(&dir, durable, &mut random);
@@ -85,8 +88,7 @@ fn small_writes_sync_the_log_once_for_each_lap_of_the_journal() {
     for (blocks, allowed, expected) in [(0, true, 34), (16, false, 34), (16, true, 2)] {
         let journal_bytes = blocks * BLOCK;
         let dir = tempfile::tempdir().unwrap();
-        let engine =
-            RocksEngine::open(dir.path(), Options { journal_bytes, ..test_options() }).unwrap();
+        let engine = open_engine(dir.path(), Options { journal_bytes, ..test_options() }).unwrap();
         if allowed {
             engine.allow_journal();
         }
@@ -121,8 +123,7 @@ fn the_journal_is_needed_after_a_crash_and_its_loss_is_detected() {
     for dir in [killed, cut] {
         // An existing journal (a copy of the WAL's tail) must be recovered even if journaling is
         // now disabled.
-        let engine =
-            RocksEngine::open(&dir, Options { journal_bytes: 0, ..test_options() }).unwrap();
+        let engine = open_engine(&dir, Options { journal_bytes: 0, ..test_options() }).unwrap();
         assert_eq!(numbers(&*engine, Family::Log, Order::Forward), [0, 1]);
     }
     assert!(open_error(&lost).is_corrupt());

@@ -8,7 +8,7 @@ use kontiki_storage::engine::{KeyRange, Order};
 use kontiki_storage::{Engine, Family, View, WriteBatch};
 use rocksdb::properties;
 
-use crate::tests::engine::{crash_image, numbers, sync, test_options, with_journal};
+use crate::tests::engine::{crash_image, numbers, open_engine, sync, test_options, with_journal};
 use crate::{RocksEngine, low_space, reclaim, wal};
 
 const ROWS: u32 = 12_000;
@@ -65,7 +65,7 @@ fn file_bytes(engine: &RocksEngine) -> u64 {
 #[test]
 fn deleting_an_empty_range_writes_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+    let engine = open_engine(dir.path(), test_options()).unwrap();
     for n in 0..100 {
         write(&engine, |batch| batch.delete_range(Family::State, range(n, n + 1)));
     }
@@ -77,7 +77,7 @@ fn a_range_deletion_covers_earlier_puts_of_its_batch_and_no_later_ones() {
     // A small range is deleted key by key and a large one with a range tombstone, so test both.
     for stored in [3, 1_000] {
         let dir = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+        let engine = open_engine(dir.path(), test_options()).unwrap();
         write(&engine, |batch| (9..9 + stored).for_each(|n| batch.put(Family::State, key(n), "")));
         write(&engine, |batch| {
             batch.put(Family::State, key(2_000), "");
@@ -96,7 +96,7 @@ fn a_range_deletion_covers_earlier_puts_of_its_batch_and_no_later_ones() {
 #[test]
 fn a_write_buffer_holds_few_range_tombstones() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+    let engine = open_engine(dir.path(), test_options()).unwrap();
     for n in 0..1_400 {
         write(&engine, |batch| batch.delete_range(Family::Log, range(n, n + 1)));
     }
@@ -128,8 +128,7 @@ fn deleted_space_is_reclaimed_and_remaining_rows_survive_a_crash() {
         engine.store.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
         assert!(wal::bytes(&open) < 16 << 20);
         let crashed =
-            RocksEngine::open(&crash_image(&open, &dir.path().join("crash")), test_options())
-                .unwrap();
+            open_engine(&crash_image(&open, &dir.path().join("crash")), test_options()).unwrap();
         assert_eq!(numbers(&*crashed, family, Order::Forward), kept);
         for n in kept {
             assert_eq!(crashed.get(family, &key(n)).unwrap().unwrap(), value(n));
@@ -275,6 +274,6 @@ fn a_store_whose_compactions_were_cancelled_closes_with_all_writes() {
     write(&engine, |batch| batch.put(Family::State, key(1), ""));
     engine.store.db.cancel_all_background_work(false);
     drop(engine);
-    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+    let engine = open_engine(dir.path(), test_options()).unwrap();
     assert_eq!(numbers(&*engine, Family::State, Order::Forward), [1]);
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use kontiki_it::process;
 use kontiki_it::scratch::ScratchDir;
+use kontiki_storage::conformance::test_key;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
 use kontiki_storage_rocks::{Options, RocksEngine};
@@ -71,7 +72,7 @@ fn fill(mount_point: &Path, name: &str) -> PathBuf {
 pub fn run_on_small_disk(mount_point: &Path) {
     let dir = mount_point.join("rows");
     let reserved = || fs::metadata(dir.join(RESERVE_FILE)).map_or(0, |file| file.len());
-    let engine = RocksEngine::open(&dir, options()).unwrap();
+    let engine = RocksEngine::open(&dir, options(), test_key().as_ref()).unwrap();
     engine.maintain_reserve();
     assert_eq!(reserved(), RESERVE);
     put(&engine, 0..1_000);
@@ -100,7 +101,7 @@ pub fn run_on_small_disk(mount_point: &Path) {
     drop(engine);
 
     let second = fill(mount_point, "second");
-    let engine = RocksEngine::open(&dir, options()).unwrap();
+    let engine = RocksEngine::open(&dir, options(), test_key().as_ref()).unwrap();
     assert_eq!((count(&engine, Family::Log), count(&engine, Family::State)), (3_500, 3_500));
     put(&engine, 3_500..3_600);
 
@@ -108,10 +109,10 @@ pub fn run_on_small_disk(mount_point: &Path) {
     // space is freed.
     drop(engine);
     let third = fill(mount_point, "third");
-    let error = RocksEngine::open(&dir, options()).err();
+    let error = RocksEngine::open(&dir, options(), test_key().as_ref()).err();
     assert!(matches!(error, Some(Error::Full { limit, .. }) if limit > 0), "{error:?}");
     fs::remove_file(third).unwrap();
-    let engine = RocksEngine::open(&dir, options()).unwrap();
+    let engine = RocksEngine::open(&dir, options(), test_key().as_ref()).unwrap();
 
     // With the disk full and the engine's reserved space used up, writes block but reads still
     // work.

@@ -144,6 +144,7 @@ async fn a_single_node_serves_the_batches_around_unreadable_rows_and_skips_those
     cluster.node(1).kill();
     cluster.node(1).start();
     cluster.wait_ready().await;
+    wait_for_text(&cluster, "cluster health", "skip-damaged").await;
     let read = expect_error(&cluster, "consume log --until-end", &skip_command("log", 4));
     assert_eq!(read.lines().count(), 4);
     run(&cluster, "queue send jobs later");

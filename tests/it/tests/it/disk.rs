@@ -1,7 +1,7 @@
 //! Tests recovery from lost and corrupt disks.
 
 use kontiki_it::payload::RecordId;
-use kontiki_it::{LaunchConfig, files};
+use kontiki_it::{LaunchConfig, files, process};
 use kontiki_proto::v1;
 
 use kontiki_it::fixture::{Fixture, TOPIC};
@@ -51,6 +51,12 @@ async fn corrupt_payload_is_repaired_from_peers() {
         if let Some(at) = files::find_bytes(&path, &marker).expect("the files can be read") {
             found.get_or_insert((path, at));
         }
+    }
+    if process::key_file().is_some() {
+        assert_eq!(found, None, "the record must be encrypted");
+        // The first batch starts after the headers of the file and of its frame.
+        let segments = fixture.cluster.node(corrupted).spec.data.join("segments");
+        found = Some((files::list_recursive(&segments).remove(0), 1_000));
     }
     let (path, at) = found.expect("an acknowledged record is on disk");
     files::flip_bit(&path, at + 5).expect("the file can be changed");

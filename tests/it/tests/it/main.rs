@@ -35,6 +35,8 @@
 //! | `self_recovery` | swapped addresses, and too many idle connections |
 //! | `invalid_requests` | invalid and malformed requests |
 //! | `backups` | backing up to S3 and restoring into a new cluster |
+//! | `incremental_backups` | incremental and encrypted backups |
+//! | `encryption` | wrong keys, rotation and conversion of encrypted nodes |
 //! | `recovery` | backups from the data directories of stopped nodes, and their runbooks |
 //! | `command_line` | producing and consuming with the command line |
 //! | `transaction_commands` | listing and deciding prepared units with the command line |
@@ -59,6 +61,7 @@ mod cqrs;
 mod damaged_batches;
 mod damaged_rows;
 mod disk;
+mod encryption;
 mod erasure;
 mod event_commands;
 mod events;
@@ -68,6 +71,7 @@ mod guarantees;
 mod halted_shards;
 mod health;
 mod identity;
+mod incremental_backups;
 mod inspection;
 mod invalid_requests;
 mod limits;

@@ -86,7 +86,7 @@ async fn write(cluster: &Cluster, ledger: &Arc<Ledger>, first_writer: u32) {
 }
 
 /// Returns the length and checksum of each file under a directory.
-fn checksums(directory: &Path) -> BTreeMap<PathBuf, (usize, u32)> {
+pub fn checksums(directory: &Path) -> BTreeMap<PathBuf, (usize, u32)> {
     let checksum = |path: PathBuf| {
         let bytes = fs::read(&path).unwrap();
         (path, (bytes.len(), crc32c::crc32c(&bytes)))
@@ -97,6 +97,9 @@ fn checksums(directory: &Path) -> BTreeMap<PathBuf, (usize, u32)> {
 pub fn recover(directories: &[&Path], target: &Path) -> Output {
     let mut command = Command::new(process::binary());
     command.args(["recover", "--output", "json", "--to"]).arg(target).args(directories);
+    if let Some(file) = process::key_file() {
+        command.arg("--allow-unencrypted").arg("--key-file").arg(file);
+    }
     command.output().expect("the command starts")
 }
 

@@ -176,12 +176,20 @@ class ReadBackupRequest(google.protobuf.message.Message):
     SHARD_FIELD_NUMBER: builtins.int
     NODE_ID_FIELD_NUMBER: builtins.int
     AFTER_FIELD_NUMBER: builtins.int
+    KNOWN_FIELD_NUMBER: builtins.int
     backup_id: builtins.bytes
     shard: builtins.int
     node_id: builtins.int
     """The node that holds the shard's copy."""
     after: builtins.bytes
     """Resume after the row with this key; empty: start at the first row."""
+    @property
+    def known(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___KnownRange]:
+        """For an incremental backup: up to 4,096 consecutive key ranges whose rows the caller has. The
+        first begins after `after`, and the stream ends with the last. An unchanged range is reported
+        instead of its rows. Older nodes ignore this field, and send all remaining rows.
+        """
+
     def __init__(
         self,
         *,
@@ -189,10 +197,33 @@ class ReadBackupRequest(google.protobuf.message.Message):
         shard: builtins.int = ...,
         node_id: builtins.int = ...,
         after: builtins.bytes = ...,
+        known: collections.abc.Iterable[global___KnownRange] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["after", b"after", "backup_id", b"backup_id", "node_id", b"node_id", "shard", b"shard"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["after", b"after", "backup_id", b"backup_id", "known", b"known", "node_id", b"node_id", "shard", b"shard"]) -> None: ...
 
 global___ReadBackupRequest = ReadBackupRequest
+
+@typing.final
+class KnownRange(google.protobuf.message.Message):
+    """A key range of an earlier backup of the same shard."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    LAST_KEY_FIELD_NUMBER: builtins.int
+    DIGEST_FIELD_NUMBER: builtins.int
+    last_key: builtins.bytes
+    """The range's last key; empty: the range extends to the end of the shard."""
+    digest: builtins.bytes
+    """The digest of the BackupPart that had the range's rows."""
+    def __init__(
+        self,
+        *,
+        last_key: builtins.bytes = ...,
+        digest: builtins.bytes = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["digest", b"digest", "last_key", b"last_key"]) -> None: ...
+
+global___KnownRange = KnownRange
 
 @typing.final
 class BackupPart(google.protobuf.message.Message):
@@ -203,10 +234,16 @@ class BackupPart(google.protobuf.message.Message):
     ROWS_FIELD_NUMBER: builtins.int
     CRC_FIELD_NUMBER: builtins.int
     LAST_FIELD_NUMBER: builtins.int
+    DIGEST_FIELD_NUMBER: builtins.int
+    UNCHANGED_FIELD_NUMBER: builtins.int
     crc: builtins.int
     """CRC32C over the key, the value and the payload of each row."""
     last: builtins.bool
     """Whether this is the last part. A stream that ends without such a part was interrupted."""
+    digest: builtins.bytes
+    """Identifies the rows in a later KnownRange. Empty for the catalog, and below feature level 9."""
+    unchanged: builtins.int
+    """If set, the part has no rows, and stands for the unchanged range with this index in `known`."""
     @property
     def rows(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___BackupRow]: ...
     def __init__(
@@ -215,8 +252,12 @@ class BackupPart(google.protobuf.message.Message):
         rows: collections.abc.Iterable[global___BackupRow] | None = ...,
         crc: builtins.int = ...,
         last: builtins.bool = ...,
+        digest: builtins.bytes = ...,
+        unchanged: builtins.int | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["crc", b"crc", "last", b"last", "rows", b"rows"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_unchanged", b"_unchanged", "unchanged", b"unchanged"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_unchanged", b"_unchanged", "crc", b"crc", "digest", b"digest", "last", b"last", "rows", b"rows", "unchanged", b"unchanged"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_unchanged", b"_unchanged"]) -> typing.Literal["unchanged"] | None: ...
 
 global___BackupPart = BackupPart
 

@@ -124,6 +124,8 @@ class NodeDescription(google.protobuf.message.Message):
     VERSION_FIELD_NUMBER: builtins.int
     DISK_FREE_BYTES_FIELD_NUMBER: builtins.int
     DISK_TOTAL_BYTES_FIELD_NUMBER: builtins.int
+    ENCRYPTION_KEY_ID_FIELD_NUMBER: builtins.int
+    VOLUME_ENCRYPTED_FIELD_NUMBER: builtins.int
     node_id: builtins.int
     client_address: builtins.str
     """Address for clients, "host:port"."""
@@ -148,6 +150,10 @@ class NodeDescription(google.protobuf.message.Message):
     disk_free_bytes: builtins.int
     """Free and total space of the data disk; both 0 if unknown."""
     disk_total_bytes: builtins.int
+    encryption_key_id: builtins.str
+    """Id of the master key with which the node's data directory is encrypted; empty if it is not."""
+    volume_encrypted: builtins.bool
+    """Whether the node declares that its data volume is encrypted."""
     def __init__(
         self,
         *,
@@ -163,9 +169,11 @@ class NodeDescription(google.protobuf.message.Message):
         version: builtins.str = ...,
         disk_free_bytes: builtins.int = ...,
         disk_total_bytes: builtins.int = ...,
+        encryption_key_id: builtins.str = ...,
+        volume_encrypted: builtins.bool = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_clock_offset_ms", b"_clock_offset_ms", "_unreachable_since_ms", b"_unreachable_since_ms", "clock_offset_ms", b"clock_offset_ms", "unreachable_since_ms", b"unreachable_since_ms"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_clock_offset_ms", b"_clock_offset_ms", "_unreachable_since_ms", b"_unreachable_since_ms", "client_address", b"client_address", "clock_offset_ms", b"clock_offset_ms", "disk_free_bytes", b"disk_free_bytes", "disk_total_bytes", b"disk_total_bytes", "leaders", b"leaders", "node_id", b"node_id", "peer_address", b"peer_address", "reachable", b"reachable", "replicas", b"replicas", "state", b"state", "unreachable_since_ms", b"unreachable_since_ms", "version", b"version"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_clock_offset_ms", b"_clock_offset_ms", "_unreachable_since_ms", b"_unreachable_since_ms", "client_address", b"client_address", "clock_offset_ms", b"clock_offset_ms", "disk_free_bytes", b"disk_free_bytes", "disk_total_bytes", b"disk_total_bytes", "encryption_key_id", b"encryption_key_id", "leaders", b"leaders", "node_id", b"node_id", "peer_address", b"peer_address", "reachable", b"reachable", "replicas", b"replicas", "state", b"state", "unreachable_since_ms", b"unreachable_since_ms", "version", b"version", "volume_encrypted", b"volume_encrypted"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_clock_offset_ms", b"_clock_offset_ms"]) -> typing.Literal["clock_offset_ms"] | None: ...
     @typing.overload

@@ -18,8 +18,15 @@ pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
     ))?;
     line("")?;
     let time_ms = cluster.health.as_ref().map_or(0, |health| health.time_ms);
-    let nodes: Vec<_> = cluster.nodes.iter().map(|node| node_row(node, time_ms)).collect();
-    let columns = ["NODE", "CLIENTS", "PEERS", "STATE", "REACHABLE", "SHARDS", "LEADS", "CLOCK"];
+    let mut nodes: Vec<_> = cluster.nodes.iter().map(|node| node_row(node, time_ms)).collect();
+    let mut columns =
+        vec!["NODE", "CLIENTS", "PEERS", "STATE", "REACHABLE", "SHARDS", "LEADS", "CLOCK"];
+    if cluster.nodes.iter().any(|node| encryption(node).is_some()) {
+        columns.push("ENCRYPTION");
+        for (row, node) in nodes.iter_mut().zip(&cluster.nodes) {
+            row.push(encryption(node).unwrap_or_else(|| "none".to_owned()));
+        }
+    }
     output::table(&columns, &nodes)?;
     line("")?;
     let shards: Vec<_> = cluster.shards.iter().map(shard_row).collect();
@@ -44,6 +51,13 @@ fn node_row(node: &v1::NodeDescription, time_ms: i64) -> Vec<String> {
         node.leaders.to_string(),
         format_clock_offset(node.clock_offset_ms),
     ]
+}
+
+fn encryption(node: &v1::NodeDescription) -> Option<String> {
+    if node.encryption_key_id.is_empty() {
+        return node.volume_encrypted.then(|| "volume".to_owned());
+    }
+    Some(format!("key {}", node.encryption_key_id))
 }
 
 fn shard_row(shard: &v1::ShardDescription) -> Vec<String> {
@@ -126,6 +140,8 @@ fn cluster_json(cluster: &v1::DescribeClusterResponse) -> Value {
             "version": node.version,
             "disk_free_bytes": node.disk_free_bytes,
             "disk_total_bytes": node.disk_total_bytes,
+            "encryption_key_id": Some(&node.encryption_key_id).filter(|id| !id.is_empty()),
+            "volume_encrypted": node.volume_encrypted,
         })
     });
     json!({

@@ -50,7 +50,8 @@ impl Progress {
     }
 }
 
-fn text(sent: u64, size: Option<u64>, elapsed: Duration) -> String {
+/// Formats the bytes done, their share of `size` if that is known, and the rate.
+pub(in crate::commands) fn text(sent: u64, size: Option<u64>, elapsed: Duration) -> String {
     let mib = |bytes: f64| bytes / f64::from(1 << 20);
     let rate = mib(sent as f64) / elapsed.as_secs_f64().max(0.001);
     match size.filter(|size| *size > 0) {

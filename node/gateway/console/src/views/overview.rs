@@ -192,6 +192,13 @@ fn node(node: &NodeDescription, now_ms: i64) -> Node {
     if notes.is_empty() {
         notes.push(Badge::new("good", "up"));
     }
+    if node.encryption.key_id.is_some() {
+        notes.push(Badge::new("good", "encrypted"));
+    } else if node.encryption.has_encrypted_volume {
+        notes.push(Badge::new("good", "encrypted volume"));
+    } else if node.encryption.has_key_file {
+        notes.push(Badge::new("warning", "not encrypted"));
+    }
     Node {
         name: node.node.0,
         notes,

@@ -81,8 +81,8 @@ fn check_same_attributes(
     if wants_sse && !is_stored && !call.session.is_encrypted_at_rest() {
         tracing::warn!(
             queue = %queue.name,
-            "CreateQueue requested encryption, but the existing queue is not encrypted: encrypt \
-             the volumes, and set storage.volume_encrypted"
+            "CreateQueue requested encryption, but the existing queue is not encrypted: turn \
+             on encryption at rest on every node (storage.key_file)"
         );
     }
     Ok(())

@@ -43,7 +43,7 @@ async fn page() -> String {
     let metrics = Metrics::default();
     let dir = tempfile::tempdir().expect("temp dir is created");
     let engine = memory::MemoryEngine::open(&memory::Disk::new());
-    let payloads = Files::open(dir.path(), kontiki_storage::files::Options::default());
+    let payloads = Files::open(dir.path(), kontiki_storage::files::Options::default(), None);
     let payloads: Arc<dyn Payloads> = Arc::new(payloads.expect("an empty directory opens"));
     metrics.storage(engine.clone(), Arc::clone(&payloads));
     metrics.shards(Arc::new(|| (0..5).rev().map(status).collect()), 3);

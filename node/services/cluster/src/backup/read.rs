@@ -2,28 +2,25 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
-use kontiki_proto::node::{CopyPart, Failure, ReadCopyRequest};
-use kontiki_raft::{PeerChannel, ShardCopy, checksum};
-use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Error, Node, check_corruption};
-use kontiki_state::catalog::backup::remove_secrets;
+use kontiki_proto::node::{CopyPart, Failure, KnownRange, ReadCopyRequest};
+use kontiki_raft::PeerChannel;
+use kontiki_shards::Error;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
-use kontiki_storage::payload::PayloadLocation;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 use crate::backup::Backups;
 use crate::backup::begin::{backup_id, status_error};
+use crate::backup::parts::{self, PartSender};
 
 /// Number of parts to read ahead of the consumer.
 const READ_AHEAD: usize = 2;
 
 /// A chunk of rows from a shard's backup snapshot.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct BackupPart {
     /// The rows; empty in the last part.
     pub rows: Vec<Row>,
@@ -31,6 +28,10 @@ pub struct BackupPart {
     pub crc: u32,
     /// Whether this is the last part.
     pub last: bool,
+    /// Identifies the rows in a later [`KnownRange`]; empty if the shard offers none.
+    pub digest: Bytes,
+    /// The index of the known range for which this part stands, instead of having rows.
+    pub unchanged: Option<u32>,
 }
 
 /// The chunks of a shard's backup snapshot, in order. The snapshot is incomplete unless the final
@@ -44,21 +45,24 @@ impl Backups {
     }
 
     /// Streams the backup snapshot of `shard` on `node`, starting after the key `after`, or at the
-    /// beginning if that is empty.
+    /// beginning if that is empty. With `known` ranges, streams only the changes in them.
     ///
     /// # Errors
-    /// The node has no such copy, or is unreachable.
+    /// The ranges are invalid, or the node has no such copy or is unreachable.
     pub async fn read(
         &self,
         backup: BackupId,
         (shard, node): (ShardId, NodeId),
-        after: bytes::Bytes,
+        after: Bytes,
+        known: Vec<KnownRange>,
     ) -> Result<BackupPartStream, Error> {
+        parts::validate(shard, &after, &known)?;
         if node == self.node.id {
-            return self.read_local(backup, shard, &after);
+            return self.read_local(backup, shard, after, known);
         }
         let mut peer = self.peer(node)?;
-        let request = ReadCopyRequest { backup: backup.0.to_vec().into(), shard: shard.0, after };
+        let request =
+            ReadCopyRequest { backup: backup.0.to_vec().into(), shard: shard.0, after, known };
         let response =
             peer.read_copy(request).await.map_err(|status| status_error(node, &status))?;
         let mut stream = response.into_inner();
@@ -66,8 +70,8 @@ impl Backups {
         tokio::spawn(async move {
             loop {
                 let part = match stream.message().await {
-                    Ok(Some(CopyPart { failure: None, rows, crc, last })) => {
-                        Ok(BackupPart { rows, crc, last })
+                    Ok(Some(CopyPart { failure: None, rows, crc, last, digest, unchanged })) => {
+                        Ok(BackupPart { rows, crc, last, digest, unchanged })
                     }
                     Ok(Some(CopyPart { failure: Some(failure), .. })) => Err(failure.into()),
                     Ok(None) => return,
@@ -86,17 +90,13 @@ impl Backups {
         &self,
         backup: BackupId,
         shard: ShardId,
-        after: &[u8],
+        after: Bytes,
+        known: Vec<KnownRange>,
     ) -> Result<BackupPartStream, Error> {
         let copy = self.copies.get(backup, shard)?;
         let (sender, parts) = mpsc::channel(READ_AHEAD);
-        let (node, after) = (Arc::clone(&self.node), after.to_vec());
-        tokio::spawn(async move {
-            if let Err(error) = send_rows(&node, shard, copy, after, &sender).await {
-                // The receiver may have been dropped.
-                let _ = sender.send(Err(error)).await;
-            }
-        });
+        let sender = PartSender { node: Arc::clone(&self.node), shard, copy, parts: sender };
+        tokio::spawn(sender.run(after, known));
         Ok(parts)
     }
 
@@ -104,78 +104,20 @@ impl Backups {
     ///
     /// # Errors
     /// This node has no such copy.
-    pub fn handle_read(&self, request: &ReadCopyRequest) -> Result<BackupPartStream, Error> {
-        self.read_local(backup_id(&request.backup)?, ShardId(request.shard), &request.after)
+    pub fn handle_read(&self, request: ReadCopyRequest) -> Result<BackupPartStream, Error> {
+        let ReadCopyRequest { backup, shard, after, known } = request;
+        parts::validate(ShardId(shard), &after, &known)?;
+        self.read_local(backup_id(&backup)?, ShardId(shard), after, known)
     }
-}
-
-/// Sends the rows of a backup snapshot in chunks, reading from disk on a blocking thread.
-async fn send_rows(
-    node: &Arc<Node>,
-    shard: ShardId,
-    copy: ShardCopy,
-    after: Vec<u8>,
-    parts: &mpsc::Sender<Result<BackupPart, Error>>,
-) -> Result<(), Error> {
-    let (mut rows, mut repaired) = (copy.rows(&after), None);
-    loop {
-        let read = move || (rows.next_part(), rows);
-        // Read inline in the single-threaded simulation: a second thread would break determinism.
-        let is_single_threaded = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
-        let read =
-            if is_single_threaded { Ok(read()) } else { tokio::task::spawn_blocking(read).await };
-        // The blocking task is canceled if the runtime shuts down; just stop then.
-        let Ok((part, rest)) = read else { return Ok(()) };
-        rows = rest;
-        let part = part.and_then(|mut part| {
-            if shard == ShardId::CATALOG {
-                part.iter_mut().try_for_each(|row| remove_secrets(&row.key, &mut row.value))?;
-            }
-            Ok(part)
-        });
-        let part = match part {
-            Ok(part) => part,
-            Err(error) => {
-                repaired = Some(Box::pin(repair(node, shard, error, repaired)).await?);
-                continue;
-            }
-        };
-        let (crc, last) = (checksum(&part), part.is_empty());
-        if parts.send(Ok(BackupPart { rows: part, crc, last })).await.is_err() || last {
-            return Ok(());
-        }
-    }
-}
-
-/// Repairs the payload that `error` names, and returns its location. Fails for any other error, and
-/// if the payload is the one that was `repaired` last.
-async fn repair(
-    node: &Arc<Node>,
-    shard: ShardId,
-    error: kontiki_storage::Error,
-    repaired: Option<PayloadLocation>,
-) -> Result<PayloadLocation, Error> {
-    let Some(replica) = node.raft.shard(shard) else { return Err(error.into()) };
-    match error.damaged_payload() {
-        Some(location) if Some(location) != repaired => {
-            let (deadline, started) = (node.default_deadline(), Instant::now());
-            let reading = ReadContext { node, replica: &replica, deadline, started };
-            return reading.payload(location).await.map(|_| location);
-        }
-        // Report the corrupt row, so that the replica is rebuilt.
-        None if error.is_corrupt() => {
-            check_corruption(&replica, Err::<(), _>(error.clone())).await;
-        }
-        Some(_) | None => {}
-    }
-    Err(error.into())
 }
 
 /// Converts a chunk of backup rows, or an error, into the message sent to a peer.
 #[must_use]
 pub fn part_to_wire(part: Result<BackupPart, Error>) -> CopyPart {
     match part {
-        Ok(BackupPart { rows, crc, last }) => CopyPart { failure: None, rows, crc, last },
+        Ok(BackupPart { rows, crc, last, digest, unchanged }) => {
+            CopyPart { failure: None, rows, crc, last, digest, unchanged }
+        }
         Err(error) => CopyPart { failure: Some(Failure::from(&error)), ..CopyPart::default() },
     }
 }

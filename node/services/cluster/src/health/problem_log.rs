@@ -88,6 +88,7 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::Behind
         | ProblemKind::StaleCatalog
         | ProblemKind::SlowLink
+        | ProblemKind::NotEncrypted
         | ProblemKind::Leaving => (*kind, nodes.clone(), Vec::new()),
         // These problems are identified by their kind alone, because the set of affected shards may
         // change constantly.
@@ -97,7 +98,6 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::AtRisk
         | ProblemKind::Starting
         | ProblemKind::TooFewReplicas
-        | ProblemKind::NotEncrypted
         | ProblemKind::Moving
         | ProblemKind::OldFeatureLevel => (*kind, Vec::new(), Vec::new()),
     }

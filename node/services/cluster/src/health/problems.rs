@@ -63,7 +63,8 @@ pub enum ProblemKind {
     /// Shards have fewer replicas than the replication factor, although there are active nodes to
     /// host more.
     TooFewReplicas,
-    /// SQS queues or SNS topics report encryption, but not every node has an encrypted volume.
+    /// A node's data is not encrypted, although its settings, another node, or the attributes of
+    /// SQS queues or SNS topics suggest that it should be.
     NotEncrypted,
     /// Added shards do not serve yet.
     Starting,
@@ -210,10 +211,29 @@ pub(super) fn not_encrypted(count: usize) -> Option<Problem> {
             if count == 1 { "queue or SNS topic reports" } else { "queues or SNS topics report" };
         let text =
             format!("{count} SQS {subject} encryption, but messages are not encrypted on disk");
-        let advice = "encrypt the data volume of every node and set storage.volume_encrypted, or \
-                      turn off the attributes SqsManagedSseEnabled and KmsMasterKeyId";
+        let advice = "encrypt every node (storage.key_file, or storage.volume_encrypted for an \
+                      encrypted volume), or turn off the attributes SqsManagedSseEnabled and \
+                      KmsMasterKeyId";
         problem(ProblemKind::NotEncrypted, text, advice)
     })
+}
+
+/// Returns the warning about the nodes that a conversion to encryption has not reached yet.
+pub(super) fn unencrypted_nodes(nodes: &[NodeDescription]) -> Option<Problem> {
+    let members = || nodes.iter().filter(|node| node.state != NodeState::Removed);
+    let is_key_used = members().any(|node| node.encryption.key_id.is_some());
+    let is_left = |node: &&NodeDescription| {
+        let own = &node.encryption;
+        own.key_id.is_none() && (own.has_key_file || is_key_used && !own.has_encrypted_volume)
+    };
+    let nodes: Vec<NodeId> = members().filter(is_left).map(|node| node.node).collect();
+    if nodes.is_empty() {
+        return None;
+    }
+    let text = format!("the data of {} is not encrypted", format_list("node", &nodes));
+    let advice = "set storage.key_file, and convert the nodes as in docs/encryption.md: a key file \
+                  encrypts only a new data directory";
+    Some(Problem { nodes, ..problem(ProblemKind::NotEncrypted, text, advice) })
 }
 
 fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Problem {

@@ -17,7 +17,23 @@ fn node(node: u32) -> NodeDescription {
         version: String::new(),
         disk: None,
         disk_stalled: false,
+        encryption: Default::default(),
     }
+}
+
+#[test]
+fn a_node_without_a_key_is_reported_if_it_has_a_key_file_or_another_node_has_a_key() {
+    let mut nodes = [1, 2, 3].map(node);
+    let reported = |nodes: &[NodeDescription]| {
+        Vec::from_iter(unencrypted_nodes(nodes).iter().flat_map(|it| &it.nodes).map(|it| it.0))
+    };
+    assert!(reported(&nodes).is_empty());
+    nodes[0].encryption.has_key_file = true;
+    assert_eq!(reported(&nodes), [1]);
+    nodes[0].encryption.key_id = Some("id".to_owned());
+    assert_eq!(reported(&nodes), [2, 3]);
+    (nodes[1].encryption.has_encrypted_volume, nodes[2].state) = (true, NodeState::Removed);
+    assert!(reported(&nodes).is_empty());
 }
 
 fn shard(shard: u32) -> ShardDescription {

@@ -1,0 +1,159 @@
+//! The base of an incremental backup: the newest backup of the same cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_client::v1::BeginBackupResponse;
+
+use crate::index::{self, Entry};
+use crate::listing::find;
+use crate::manifest::{File, Reused};
+use crate::reader::read_file;
+use crate::{BackupState, Error, ListedBackup, Manifest, Target, file, list};
+
+/// Returns the base for the backup of `header`, or `None` if that must begin a new set.
+pub(crate) async fn select(
+    target: &Target,
+    header: &BeginBackupResponse,
+    full_every: Duration,
+) -> Result<Option<Manifest>, Error> {
+    // A full backup needs no permission to list or read the store.
+    if full_every.is_zero() {
+        return Ok(None);
+    }
+    let mut earlier = list(target).await?.into_iter().filter_map(|ListedBackup { name, state }| {
+        let BackupState::Complete(it) = state else { return None };
+        let is_own = it.cluster_id == header.cluster_id && name == it.original_name();
+        (is_own && it.time_ms < header.time_ms).then_some(it)
+    });
+    // The listing has authenticated the manifests that have the target's key.
+    let key_id = target.key().map(|key| key.id().to_string());
+    Ok(earlier.next_back().filter(|base| {
+        let age = Duration::from_millis(header.time_ms.abs_diff(base.own_set().time_ms));
+        let has_index = base.shards.iter().any(|shard| shard.index.is_some());
+        age < full_every && base.key_id == key_id && has_index
+    }))
+}
+
+/// A part that the base has.
+#[derive(Debug)]
+pub(crate) struct KnownPart<'a> {
+    pub entry: Entry,
+    file: &'a File,
+    backup: &'a str,
+    number: usize,
+    part: u64,
+}
+
+impl KnownPart<'_> {
+    /// Appends the part to the files of a new backup.
+    pub(crate) fn append_to(&self, files: &mut Vec<File>) {
+        let Self { backup, number, part, .. } = *self;
+        if let Some(last) = files.last_mut().and_then(|file| file.reused.as_mut())
+            && (last.backup.as_str(), last.number, last.parts.end) == (backup, number, part)
+        {
+            last.parts.end += 1;
+            last.rows += self.entry.rows;
+            return;
+        }
+        let (backup, parts, rows) = (backup.to_owned(), part..part + 1, self.entry.rows);
+        files.push(File {
+            reused: Some(Reused { backup, number, parts, rows }),
+            ..self.file.clone()
+        });
+    }
+}
+
+/// The files that an incremental backup can reuse.
+pub(crate) struct Base {
+    name: String,
+    manifest: Manifest,
+    /// The paths of the files that are missing, or have the wrong size.
+    missing: BTreeSet<String>,
+}
+
+impl Base {
+    /// Checks which files of a base exist. The new backup's marker must exist already: `prune` then
+    /// either sees it, or has removed the base's manifest before this call.
+    pub(crate) async fn open(
+        target: &Target,
+        listed: Option<Manifest>,
+    ) -> Result<Option<Self>, Error> {
+        let Some(listed) = listed else { return Ok(None) };
+        let (name, manifest) = match find(target, Some(&listed.original_name())).await {
+            Ok(found) if found.1.key_id == listed.key_id => found,
+            Ok(_) | Err(Error::NotFound(_) | Error::Corrupt(_)) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let missing = missing_files(target, manifest.files(&name)).await?;
+        if let Some(path) = missing.first() {
+            tracing::warn!("backup {name} lacks {path}; copying the missing rows again");
+        }
+        Ok(Some(Self { name, manifest, missing }))
+    }
+
+    /// Returns the parts of a shard in order, or none if its index is missing or damaged.
+    pub(crate) async fn parts(
+        &self,
+        target: &Target,
+        shard: u32,
+    ) -> Result<Vec<KnownPart<'_>>, Error> {
+        let files = self.manifest.shards.iter().find(|it| it.shard == shard);
+        let Some((files, index)) = files.and_then(|it| Some((it, it.index.as_ref()?))) else {
+            return Ok(Vec::new());
+        };
+        let path = file::index_path(&self.name, shard);
+        let entries = match read_file(target, &path, index, target.key()).await {
+            Ok(parts) => index::decode(parts).filter(|it| it.len() as u64 == files.parts()),
+            Err(Error::Corrupt(_)) => None,
+            Err(error) => return Err(error),
+        };
+        let Some(entries) = entries else {
+            tracing::warn!("{path} is damaged; copying all rows of shard {shard}");
+            return Ok(Vec::new());
+        };
+        let (mut entries, mut parts) = (entries.into_iter(), Vec::new());
+        for (backup, number, file) in files.located(&self.name) {
+            let is_missing = self.missing.contains(&file::path(backup, shard, number));
+            for (part, mut entry) in file.used_parts().zip(&mut entries) {
+                if is_missing {
+                    // No rows have an empty digest, so the node sends them.
+                    entry.digest = Bytes::new();
+                }
+                parts.push(KnownPart { entry, file, backup, number, part });
+            }
+        }
+        Ok(parts)
+    }
+}
+
+/// Returns the paths of those `files` that do not exist with their size.
+async fn missing_files(
+    target: &Target,
+    mut files: BTreeMap<String, &File>,
+) -> Result<BTreeSet<String>, Error> {
+    let backups = files.keys().filter_map(|path| Some(path.split_once('/')?.0.to_owned()));
+    for backup in BTreeSet::from_iter(backups) {
+        for object in target.objects(&backup).await? {
+            let path = object.location.as_ref();
+            if files.get(path).is_some_and(|file| file.bytes == object.size) {
+                files.remove(path);
+            }
+        }
+    }
+    Ok(files.into_keys().collect())
+}
+
+/// Fails if a file that a new backup takes from earlier ones has disappeared.
+pub(crate) async fn check_reused_files(target: &Target, manifest: &Manifest) -> Result<(), Error> {
+    let mut reused = manifest.files("");
+    reused.retain(|_, file| file.reused.is_some());
+    match missing_files(target, reused).await?.first() {
+        Some(path) => Err(Error::NotFound(format!(
+            "{path} was deleted while an incremental backup that needs it was written: create the \
+             backup again"
+        ))),
+        None => Ok(()),
+    }
+}

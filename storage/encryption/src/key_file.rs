@@ -1,0 +1,177 @@
+//! The key file: master keys as 64 hexadecimal digits, one on each line. The first one encrypts,
+//! and all of them decrypt. Empty lines, and lines that start with `#`, are ignored.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use crate::durable;
+use crate::key::{Key, from_hex, hex};
+
+/// The maximum size of a key file, so that a wrong path is refused quickly.
+const BYTES_MAX: u64 = 64 << 10;
+
+/// The master keys of a key file. There is at least one.
+#[derive(Debug, Clone)]
+pub struct KeyFile(Vec<Key>);
+
+/// The reason why a key file cannot be used. It never contains the file's text.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyFileError {
+    /// The file cannot be read or written.
+    #[error("key file {path:?}: {reason}")]
+    Io {
+        /// The key file.
+        path: PathBuf,
+        /// The underlying error.
+        reason: io::Error,
+    },
+    /// The file has something other than keys, or no key.
+    #[error(
+        "key file {path:?} {reason}: each key is a line of 64 hexadecimal digits, as written by \
+         `kontiki key generate`"
+    )]
+    Invalid {
+        /// The key file.
+        path: PathBuf,
+        /// The problem.
+        reason: String,
+    },
+}
+
+fn failed(path: &Path) -> impl Fn(io::Error) -> KeyFileError {
+    move |reason| KeyFileError::Io { path: path.to_owned(), reason }
+}
+
+fn read(path: &Path) -> Result<String, KeyFileError> {
+    let (file, mut bytes) = (File::open(path).map_err(failed(path))?, Vec::new());
+    file.take(BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed(path))?;
+    if bytes.len() as u64 > BYTES_MAX {
+        let reason = format!("is larger than {BYTES_MAX} bytes");
+        return Err(KeyFileError::Invalid { path: path.to_owned(), reason });
+    }
+    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
+}
+
+impl KeyFile {
+    /// Reads a key file.
+    ///
+    /// # Errors
+    /// The file is unreadable or invalid.
+    pub fn load(path: &Path) -> Result<Self, KeyFileError> {
+        Self::parse(path, &read(path)?)
+    }
+
+    fn parse(path: &Path, text: &str) -> Result<Self, KeyFileError> {
+        let invalid = |reason| KeyFileError::Invalid { path: path.to_owned(), reason };
+        let mut keys = Vec::new();
+        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+            if !line.is_empty() && !line.starts_with('#') {
+                let key = from_hex(line).map(Key);
+                keys.push(key.ok_or_else(|| invalid(format!("has no key on line {number}")))?);
+            }
+        }
+        if keys.is_empty() { Err(invalid("has no key".to_owned())) } else { Ok(Self(keys)) }
+    }
+
+    /// Returns the lines of a key file for `key`. They are secret.
+    #[must_use]
+    pub fn text(key: &Key) -> String {
+        format!("# Kontiki master key {}\n{}\n", key.id(), hex(&key.0))
+    }
+
+    /// Creates a key file with a new key.
+    ///
+    /// # Errors
+    /// The file exists, or cannot be written.
+    pub fn create(path: &Path) -> Result<Self, KeyFileError> {
+        let key = Key::generate();
+        durable::create(path, Self::text(&key).as_bytes()).map_err(failed(path))?;
+        Ok(Self(vec![key]))
+    }
+
+    /// Puts a new key before those of a key file.
+    ///
+    /// # Errors
+    /// The file is unreadable or invalid, or cannot be replaced.
+    pub fn rotate(path: &Path) -> Result<Self, KeyFileError> {
+        // A symbolic link must keep leading to the keys.
+        let path = &path.canonicalize().map_err(failed(path))?;
+        let old = read(path)?;
+        Self::parse(path, &old)?;
+        let text = Self::text(&Key::generate()) + &old;
+        if text.len() as u64 > BYTES_MAX {
+            let reason = format!("would exceed {BYTES_MAX} bytes; remove unused keys");
+            return Err(KeyFileError::Invalid { path: path.to_owned(), reason });
+        }
+        durable::replace(path, text.as_bytes()).map_err(failed(path))?;
+        Self::parse(path, &text)
+    }
+
+    /// Appends the keys of another file.
+    #[must_use]
+    pub fn chain(mut self, other: Self) -> Self {
+        self.0.extend(other.0);
+        self
+    }
+
+    /// Returns the key that encrypts.
+    #[must_use]
+    pub fn primary(&self) -> &Key {
+        &self.0[0]
+    }
+
+    /// Returns the key whose id is written like this.
+    #[must_use]
+    pub fn find(&self, id: &str) -> Option<&Key> {
+        self.0.iter().find(|key| key.id().to_string() == id)
+    }
+
+    /// Returns the ids of all keys, for a message.
+    #[must_use]
+    pub fn ids(&self) -> String {
+        Vec::from_iter(self.0.iter().map(|key| key.id().to_string())).join(", ")
+    }
+}
+
+impl From<Key> for KeyFile {
+    fn from(key: Key) -> Self {
+        Self(vec![key])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_file_is_never_overwritten_and_rotation_keeps_its_keys_and_permissions() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("keys");
+        let mode = || fs::metadata(&path).unwrap().permissions().mode() & 0o777;
+        let first = KeyFile::create(&path).unwrap();
+        assert_eq!(mode(), 0o600);
+        assert!(KeyFile::create(&path).is_err());
+        fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
+        let second = KeyFile::rotate(&path).unwrap();
+        let expected = [second.primary().clone(), first.primary().clone()];
+        assert_eq!((&KeyFile::load(&path).unwrap().0[..], mode()), (&expected[..], 0o640));
+        assert_ne!(expected[0], expected[1]);
+    }
+
+    #[test]
+    fn an_invalid_line_is_named_but_not_shown() {
+        let parse = |text: &str| KeyFile::parse(Path::new("keys"), text);
+        let key = "Ab".repeat(32);
+        assert_eq!(parse(&format!("# comment\r\n\r\n {key} \r\n")).unwrap().0, [Key([0xab; 32])]);
+        for line in [&key[1..], &key[2..], &format!("{key}00"), &format!("+{}", &key[1..])] {
+            let error = parse(&format!("{key}\n{line}")).unwrap_err().to_string();
+            assert!(error.contains("line 2") && !error.contains("AbAb"), "{error}");
+        }
+        assert!(parse("# comment").is_err());
+        assert!(KeyFile::load(Path::new("/dev/zero")).unwrap_err().to_string().contains("65536"));
+    }
+}

@@ -1,0 +1,181 @@
+//! Incremental and encrypted backups, with the command line.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use base64::Engine as _;
+use kontiki_it::s3::{BUCKET, MockS3};
+use kontiki_it::scratch::ScratchDir;
+use kontiki_it::{Cluster, LaunchConfig, files};
+use serde_json::{Value, json};
+
+use crate::command_line::{expect_success, kontiki, random_bytes};
+use crate::damaged_batches::{expect_error, run, run_with};
+use crate::encryption::key_command;
+
+/// The size of the parts that the nodes of these tests send.
+const PART_BYTES: u64 = 16 << 10;
+
+async fn launch(name: &str, nodes: u32) -> Cluster {
+    let config = format!(
+        "[raft]\nsnapshot_part_bytes = {PART_BYTES}\nelection_timeout_ms_min = 2000\n\
+         election_timeout_ms_max = 2200\n[cluster]\nshards = 1\n"
+    );
+    Cluster::launch(name, nodes, LaunchConfig { config: Some(config), ..Default::default() }).await
+}
+
+/// Produces batches of one record, of which every other one is stored in a segment.
+async fn produce(cluster: &Cluster, topic: &str, numbers: std::ops::Range<usize>) {
+    let addresses = Vec::from_iter(cluster.addresses().iter().map(ToString::to_string));
+    let options = kontiki_client::Options { bootstrap: addresses, ..Default::default() };
+    let client = kontiki_client::Client::new(options).unwrap();
+    let producer = client.producer(Default::default()).await.unwrap();
+    let random = random_bytes(numbers.end * 4_000);
+    for number in numbers {
+        let bytes = &random[number * 4_000..][..[4_000, 1_500][number % 2]];
+        let value = base64::engine::general_purpose::STANDARD.encode(bytes);
+        let record = kontiki_client::NewRecord::new(topic, value).partition(0);
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+    producer.close().await.unwrap();
+}
+
+fn backup(cluster: &Cluster, arguments: &str) -> Value {
+    serde_json::from_str(&run(cluster, &format!("backup {arguments} --output json"))).unwrap()
+}
+
+fn contents(cluster: &Cluster) -> [String; 3] {
+    ["consume first --until-end", "consume second --until-end", "queue peek jobs"]
+        .map(|command| run(cluster, command))
+}
+
+fn file_of(target: &Path, backup: &Value, path: &str) -> PathBuf {
+    target.join(backup["backup"].as_str().unwrap()).join(path)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn incremental_backups_copy_only_changes_and_restore_like_a_full_one() {
+    let (scratch, mut cluster) = (ScratchDir::new("backups"), launch("incremental", 3).await);
+    let (target, create) = (scratch.path(), format!("create {}", scratch.path().display()));
+    let incremental = |cluster: &Cluster| backup(cluster, &format!("{create} --incremental"));
+    let size = |backup: &Value| backup["new_bytes"].as_u64().unwrap();
+    for topic in ["first", "second"] {
+        run(&cluster, &format!("topic create {topic} --partitions 1"));
+        produce(&cluster, topic, 0..150).await;
+    }
+    run(&cluster, "queue create jobs");
+    let full = backup(&cluster, &create);
+    assert!(full["incremental"] == false && size(&full) > 40 * PART_BYTES, "{full}");
+
+    let (_, leader) = cluster.leader("first", 0).await;
+    cluster.transfer_leadership(1, leader % 3 + 1).await;
+    let unchanged = incremental(&cluster);
+    assert!(unchanged["incremental"] == true && size(&unchanged) < PART_BYTES, "{unchanged}");
+    assert_eq!(unchanged["rows"], full["rows"]);
+
+    for round in 1..=12 {
+        produce(&cluster, "first", 149 + round..150 + round).await;
+        run(&cluster, &format!("topic delete-records first --partition 0 --before {}", 5 * round));
+        expect_success(&run_with(&cluster, "queue send jobs", &format!("a{round}\nb{round}\n")));
+        run(&cluster, "queue receive jobs --max 1 --ack");
+        let created = incremental(&cluster);
+        assert!(size(&created) < 6 * PART_BYTES, "round {round}: {created}");
+    }
+    fs::remove_file(file_of(target, &full, "shard-1/000000.zst")).unwrap();
+    expect_error(&cluster, &format!("backup verify {}", target.display()), "file is missing");
+    assert!(
+        size(&incremental(&cluster)) > 20 * PART_BYTES,
+        "the missing rows must be copied again"
+    );
+    produce(&cluster, "second", 150..152).await;
+    let last = incremental(&cluster);
+    assert_eq!(backup(&cluster, &format!("verify {}", target.display())), last);
+    let manifest = fs::read_to_string(file_of(target, &last, "manifest.json")).unwrap();
+    assert!(manifest.matches("\"reused\"").count() <= 12, "small files must be merged: {manifest}");
+
+    let expected = contents(&cluster);
+    drop(cluster);
+    let restored = launch("incremental-restored", 1).await;
+    backup(&restored, &format!("restore {}", target.display()));
+    assert!(contents(&restored) == expected, "the restored data differs");
+    let other = backup(&restored, &format!("{create} --incremental"));
+    assert_eq!(other["incremental"], false, "another cluster's backup is no base");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn any_change_of_an_encrypted_backup_is_detected_before_the_restore_completes() {
+    let (scratch, cluster) = (ScratchDir::new("backups"), launch("sealed", 1).await);
+    let [directory, key, other] = ["store", "a.key", "b.key"].map(|name| scratch.path().join(name));
+    let (key_id, _) = (key_command("generate", &key), key_command("generate", &other));
+    let (target, key, other) = (directory.display(), key.display(), other.display());
+    run(&cluster, "topic create first --partitions 1");
+    produce(&cluster, "first", 0..20).await;
+    let plain = backup(&cluster, &format!("create {target}"));
+    let create = format!("create {target} --incremental --key-file {key}");
+    let full = backup(&cluster, &create);
+    assert!(full["incremental"] == false && full["key_id"] == key_id.as_str(), "{full}");
+    produce(&cluster, "first", 20..25).await;
+    let last = backup(&cluster, &create);
+    let expected = run(&cluster, "consume first --until-end");
+    drop(cluster);
+
+    let restored = launch("sealed-restored", 1).await;
+    let restore = |flags: &str| format!("backup restore {target}{flags}");
+    expect_error(&restored, &restore(""), &key_id);
+    expect_error(&restored, &restore(&format!(" --key-file {other}")), &key_id);
+    let older = format!(" --key-file {key} --backup {}", plain["backup"].as_str().unwrap());
+    expect_error(&restored, &restore(&older), "--allow-unencrypted");
+    run(&restored, &format!("backup verify {target}{older} --allow-unencrypted"));
+
+    let restore = restore(&format!(" --key-file {key}"));
+    let mut needed = files::list_recursive(&file_of(&directory, &last, ""));
+    needed.retain(|path| !path.ends_with("manifest.json"));
+    needed.push(file_of(&directory, &full, "shard-1/000000.zst"));
+    // A resumed restore does not read the files again that it has finished.
+    let verify = restore.replace(" restore ", " verify ");
+    for (path, swapped) in needed.iter().zip(needed.iter().cycle().skip(1)) {
+        let intact = fs::read(path).unwrap();
+        let name = path.strip_prefix(&directory).unwrap().to_str().unwrap();
+        files::flip_bit(path, 9).unwrap();
+        expect_error(&restored, &verify, name);
+        fs::copy(swapped, path).unwrap();
+        expect_error(&restored, &verify, name);
+        fs::remove_file(path).unwrap();
+        let is_last = Some(path) == needed.last();
+        expect_error(&restored, if is_last { &restore } else { &verify }, name);
+        fs::write(path, intact).unwrap();
+    }
+    run(&restored, &restore);
+    assert!(run(&restored, "consume first --until-end") == expected, "the restored data differs");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_set_in_s3_is_deleted_as_a_whole_after_the_next_full_backup() {
+    let (store, cluster) = (MockS3::start().await, launch("sets", 1).await);
+    let command = async |verb: &str, flags: &[&str]| -> Value {
+        let target = format!("s3://{BUCKET}/sets");
+        let mut command: Command =
+            kontiki(&cluster, &["--output", "json", "backup", verb, &target]);
+        store.configure(command.args(flags));
+        let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap();
+        serde_json::from_str(&expect_success(&output.unwrap())).unwrap()
+    };
+    run(&cluster, "topic create first --partitions 1");
+    let mut names = Vec::new();
+    for round in 0..3 {
+        produce(&cluster, "first", 20 * round..20 * (round + 1)).await;
+        let created = command("create", &["--incremental", "--keep", "1"]).await;
+        assert!(
+            created["incremental"] == (round > 0) && created["deleted"] == json!([]),
+            "{created}"
+        );
+        assert_eq!(created["new_bytes"] == created["bytes"], round == 0, "{created}");
+        assert_eq!(command("verify", &[]).await["backup"], created["backup"]);
+        names.push(created["backup"].as_str().unwrap().to_owned());
+    }
+    let full = command("create", &["--incremental", "--full-every", "1ms", "--keep", "1"]).await;
+    names.sort();
+    assert_eq!((&full["incremental"], &full["deleted"]), (&json!(false), &json!(names)));
+    assert_eq!(command("list", &[]).await.as_array().unwrap().len(), 1);
+}

@@ -1,0 +1,174 @@
+"""Writes marked data through every protocol, and searches all files and backups for it.
+
+Without a key it must find every mark, and with a key none. It starts nodes of its own;
+KONTIKI_BIN is the command line.
+"""
+
+import json
+import os
+import secrets
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import confluent_kafka
+import zstandard
+
+KONTIKI = os.environ["KONTIKI_BIN"]
+ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
+# Backups omit these.
+SECRET = "access key secret"
+
+
+def write_marks() -> dict[str, str]:
+    """Returns the marks by their descriptions. The arguments are those of pairs.py."""
+    import _clients as clients
+
+    marks: dict[str, str] = {}
+    native, command = clients.native, clients.command
+
+    def mark(description: str) -> str:
+        return marks.setdefault(description, "m" + secrets.token_hex(10))
+
+    def send(listener: str, method: str, path: str, body: object) -> None:
+        request = urllib.request.Request(
+            f"http://{clients.address(listener)}{path}",
+            json.dumps(body).encode(),
+            {"content-type": "application/json", "authorization": "Basic YTpi"},
+            method=method,
+        )
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request)
+
+    writers: list[clients.Client] = [
+        clients.GrpcQueue(),
+        clients.GrpcExchangeInUnit(),
+        clients.GrpcTopic(),
+        clients.Sqs(),
+        clients.AmqpQueue(),
+        clients.AmqpStream(),
+        clients.Kurrent(),
+    ]
+    producer = confluent_kafka.Producer({"bootstrap.servers": clients.address("kafka")})
+    # Small batches are stored in RocksDB, and large ones in segments.
+    for size in 0, 8_000:
+        for writer in writers:
+            of = f"{type(writer).__name__} {size}"
+            name = mark(f"{of} name")
+            if writer.place == "queue":
+                command("queue", "create", name)
+            elif writer.place == "topic":
+                native.create_topic(name, partitions=1)
+            properties = {
+                "content-type": "application/octet-stream",
+                "correlation-id": mark(f"{of} header"),
+                "message-id": str(uuid.uuid4()),
+            }
+            body = mark(f"{of} body").ljust(size).encode()
+            writer.write(name, clients.Message(body, properties))
+        producer.produce(
+            mark(f"Kafka {size} name"),
+            mark(f"Kafka {size} body").ljust(size),
+            mark(f"Kafka {size} key"),
+            headers={mark(f"Kafka {size} header name"): mark(f"Kafka {size} header")},
+        )
+        assert producer.flush(clients.TIMEOUT_S) == 0
+
+    sns = clients.aws("sns", clients.address("sqs"))
+    topic = sns.create_topic(Name=mark("SNS topic"))["TopicArn"]
+    sqs = clients.aws("sqs", clients.address("sqs"))
+    url = sqs.create_queue(QueueName="subscriber")["QueueUrl"]
+    queue = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])
+    sns.subscribe(
+        TopicArn=topic, Protocol="sqs", Endpoint=queue["Attributes"]["QueueArn"]
+    )
+    sns.publish(TopicArn=topic, Message=mark("SNS body"))
+    schema = {"type": "record", "name": mark("schema"), "fields": []}
+    path = f"/subjects/{mark('subject')}/versions"
+    send("registry", "POST", path, {"schema": json.dumps(schema)})
+    send("management", "PUT", f"/api/vhosts/{mark('virtual host')}", {})
+    flags = ["--type", mark("event type"), "--tag", mark("event tag")]
+    append = [KONTIKI, "event", "append", "tagged", *flags]
+    subprocess.check_output(append, input=b"{}")
+    command("user", "create", mark("user"))
+    key = json.loads(command("user", "create-key", mark("user"), "--output=json"))
+    return marks | {SECRET: key["secret"]}
+
+
+@contextmanager
+def node(folder: Path, flags: list[str]) -> Iterator[dict[str, str]]:
+    """Runs a node, and yields the environment for its clients."""
+    log = folder / "dev.log"
+    for port in range(14800, 15000, 20):
+        command = [KONTIKI, "dev", "--nodes=1", f"--data-dir={folder}", *flags]
+        with log.open("w") as output:
+            process = subprocess.Popen([*command, f"--base-port={port}"], stdout=output)
+        try:
+            deadline = time.monotonic() + 120
+            while process.poll() is None and "\nready" not in log.read_text():
+                assert time.monotonic() < deadline, log.read_text()
+                time.sleep(0.1)
+            # Otherwise a port is in use.
+            if process.poll() is None and "\nnote:" not in log.read_text():
+                yield {**os.environ, "KONTIKI_BOOTSTRAP": f"127.0.0.1:{port}"}
+                return
+        finally:
+            process.terminate()
+            process.wait()
+    raise AssertionError(log.read_text())
+
+
+def found_in(directory: Path, marks: dict[str, str]) -> set[str]:
+    found: set[str] = set()
+    for path in directory.rglob("*"):
+        try:
+            data = path.read_bytes()
+        except (FileNotFoundError, IsADirectoryError):
+            data = b""
+        if data.startswith(ZSTD_MAGIC):
+            data = zstandard.decompress(data)
+        data = str(path).encode() + data.rstrip(b"\0")
+        for description, mark in marks.items():
+            text, digits = mark.encode(), mark.encode().hex().encode()
+            if text in data or digits in data or digits.upper() in data:
+                found.add(description)
+    return found
+
+
+def check(folder: Path, is_encrypted: bool) -> None:
+    data, backups = folder / "node-1", folder / "backups"
+    flags = ["--set=storage.free_bytes_min=0", "--set=segments.preallocate=false"]
+    key = [f"--key-file={folder}/master.key"] if is_encrypted else []
+    with node(folder, flags + ["--encrypt"] * is_encrypted) as environment:
+        backup = [KONTIKI, "backup", "create", str(backups), "--incremental", *key]
+        subprocess.run(backup, env=environment, check=True)
+        write = [sys.executable, __file__, str(folder / "dev.log"), "write"]
+        marks = json.loads(subprocess.check_output(write, env=environment))
+        subprocess.run(backup, env=environment, check=True)
+        expected = set() if is_encrypted else set(marks)
+        found = found_in(data, marks)
+        assert found == expected, found ^ expected
+    # A start moves the rows to SST files. It needs no flag to find the key again.
+    with node(folder, flags):
+        pass
+    recover = [KONTIKI, "recover", str(data), "--to", str(folder / "recovered"), *key]
+    subprocess.run(recover, check=True)
+    found = found_in(data, marks)
+    assert bool(found) != is_encrypted, found
+    for directory in backups, folder / "recovered":
+        found = found_in(directory, marks)
+        assert found == expected - {SECRET}, found ^ expected
+    print(f"encrypted: {is_encrypted}; found {len(expected)} of {len(marks)} marks")
+
+
+if sys.argv[2:] == ["write"]:
+    print(json.dumps(write_marks()))
+else:
+    for is_encrypted in False, True:
+        with tempfile.TemporaryDirectory() as directory:
+            check(Path(directory), is_encrypted)
