@@ -56,6 +56,11 @@ access:
   # peer-secret. Default: the chart generates a Secret and keeps it across upgrades.
   secretName: ""
 
+# Encryption at rest (see docs/encryption.md). Only new volumes are encrypted.
+encryption:
+  # Name of an existing Secret whose entry `keys` is a file from `kontiki key generate`.
+  secretName: ""
+
 persistence:
   # Volume size per node. To increase it later, see docs/kubernetes.md.
   size: 10Gi
@@ -151,6 +156,14 @@ backup:
   claimName: ""
   # Number of backups to keep. Older ones are deleted after a successful backup. 0: keep all.
   keep: 7
+  # Whether a backup copies only the changes. It then needs the earlier ones back to the last full
+  # backup, which `keep` does not delete.
+  incremental: false
+  # With incremental, the interval between full backups.
+  fullEvery: 7d
+  # Name of an existing Secret whose entry `keys` encrypts the backups. Default:
+  # encryption.secretName, if that is set.
+  keySecretName: ""
   # Age of the last backup at which the alert KontikiBackupOld fires; must exceed the interval of
   # the schedule. "": no alert. This is a node setting, so a change triggers a rolling restart.
   alertAfter: 26h

@@ -322,6 +322,23 @@ def test_backups_go_to_a_volume() -> None:
     assert claim in pod["spec"]["volumes"]
 
 
+@pytest.mark.parametrize(("own", "used"), [("", "nodes"), ("backups", "backups")])
+def test_nodes_and_backups_get_their_key_files(own: str, used: str) -> None:
+    backup = VOLUME | {"incremental": True, "keySecretName": own}
+    objects = render({"encryption": {"secretName": "nodes"}, "backup": backup})
+    job, path = backup_job(objects)["spec"]["template"], "/etc/kontiki/encryption"
+    for pod, secret in (objects.pod, "nodes"), (job, used):
+        volumes = {volume["name"]: volume for volume in pod["spec"]["volumes"]}
+        assert volumes["encryption"]["secret"]["secretName"] == secret
+        mount = {"name": "encryption", "mountPath": path, "readOnly": True}
+        assert mount in containers(pod)[0]["volumeMounts"]
+    settings = objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
+    assert f'storage.key_file = "{path}/keys"' in settings
+    flags = f"--incremental --full-every 7d --key-file {path}/keys".split()
+    assert containers(job)[0]["args"][-5:] == flags
+    check_commands([job])
+
+
 def test_the_cron_job_suits_long_names_and_old_clusters() -> None:
     objects = render({"backup": VOLUME, "fullnameOverride": "a" * 52}, CHART, "1.20")
     assert objects[f"CronJob/{'a' * 45}-backup"]["apiVersion"] == "batch/v1beta1"
@@ -349,6 +366,7 @@ def test_values_that_an_older_release_lacks_are_optional(tmp_path: Path) -> None
     values = yaml.safe_load((chart / "values.yaml").read_text())
     for name in "nameOverride openshift ipFamilies ipFamilyPolicy backup jobs".split():
         del values[name]
+    del values["encryption"]
     (chart / "values.yaml").write_text(yaml.safe_dump(values))
     assert render({}, chart).pods() == render().pods()
     with pytest.raises(ValueError, match="--reset-then-reuse-values"):

@@ -35,6 +35,14 @@ volumes:
         - key: kontiki.toml
           path: kontiki.toml
   {{- include "kontiki.secrets.volumes" . | nindent 2 }}
+  {{- with (.Values.encryption | default dict).secretName }}
+  - name: encryption
+    secret:
+      secretName: {{ . | quote }}
+      items:
+        - key: keys
+          path: keys
+  {{- end }}
 {{- end }}
 
 {{- define "kontiki.server" -}}
@@ -150,4 +158,9 @@ volumeMounts:
     mountPath: /etc/kontiki/config
     readOnly: true
   {{- include "kontiki.secrets.mounts" . | nindent 2 }}
+  {{- if (.Values.encryption | default dict).secretName }}
+  - name: encryption
+    mountPath: /etc/kontiki/encryption
+    readOnly: true
+  {{- end }}
 {{- end }}

@@ -29,6 +29,9 @@ reaches, advertises localhost. */}}
 {{- $_ := set $settings "access.enabled" true }}
 {{- $_ := set $settings "access.administrator_file" "/etc/kontiki/access/administrator" }}
 {{- end }}
+{{- if (.Values.encryption | default dict).secretName }}
+{{- $_ := set $settings "storage.key_file" "/etc/kontiki/encryption/keys" }}
+{{- end }}
 {{- if .Values.external.enabled }}
 {{- $_ := set $settings "listen.outside.address" (printf "%s:%d" $any (int .Values.external.port)) }}
 {{- $_ := set $settings "listen.outside_kafka.protocol" "kafka" }}

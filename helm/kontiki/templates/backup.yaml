@@ -11,6 +11,16 @@
 {{- with $backup.keep }}
 {{- $args = concat $args (list "--keep" (toString (int .))) }}
 {{- end }}
+{{- if $backup.incremental }}
+{{- $args = concat $args (list "--incremental" "--full-every" ($backup.fullEvery | default "7d")) }}
+{{- end }}
+{{- $keyPod := dict }}
+{{- $keyContainer := dict }}
+{{- with $backup.keySecretName | default (.Values.encryption | default dict).secretName }}
+{{- $args = concat $args (list "--key-file" "/etc/kontiki/encryption/keys") }}
+{{- $_ := set $keyPod "volumes" (list (dict "name" "encryption" "secret" (dict "secretName" . "items" (list (dict "key" "keys" "path" "keys"))))) }}
+{{- $_ := set $keyContainer "volumeMounts" (list (dict "name" "encryption" "mountPath" "/etc/kontiki/encryption" "readOnly" true)) }}
+{{- end }}
 {{- $pod := dict }}
 {{- $container := dict }}
 {{- with $backup.claimName }}
@@ -48,7 +58,7 @@ spec:
       {{- include "kontiki.job" (dict
         "root" .
         "containers" (list (dict "name" "backup" "args" $args))
-        "podSpec" (list $pod $backup.podSpec)
-        "containerSpec" (list $container (pick $backup "resources") $backup.containerSpec)
+        "podSpec" (list $pod $keyPod $backup.podSpec)
+        "containerSpec" (list $container $keyContainer (pick $backup "resources") $backup.containerSpec)
       ) | nindent 6 }}
 {{- end }}
