@@ -330,6 +330,7 @@ def test_nodes_and_backups_get_their_key_files(own: str, used: str) -> None:
     for pod, secret in (objects.pod, "nodes"), (job, used):
         volumes = {volume["name"]: volume for volume in pod["spec"]["volumes"]}
         assert volumes["encryption"]["secret"]["secretName"] == secret
+        assert volumes["encryption"]["secret"]["defaultMode"] == 0o440
         mount = {"name": "encryption", "mountPath": path, "readOnly": True}
         assert mount in containers(pod)[0]["volumeMounts"]
     settings = objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]

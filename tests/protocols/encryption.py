@@ -26,12 +26,13 @@ ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 SECRET = "access key secret"
 
 
-def write_marks() -> dict[str, str]:
+def write_marks(is_encrypted: bool) -> dict[str, str]:
     """Returns the marks by their descriptions. The arguments are those of pairs.py."""
     import _clients as clients
 
     marks: dict[str, str] = {}
     native, command = clients.native, clients.command
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
     def mark(description: str) -> str:
         return marks.setdefault(description, "m" + secrets.token_hex(10))
@@ -43,7 +44,7 @@ def write_marks() -> dict[str, str]:
             {"content-type": "application/json", "authorization": "Basic YTpi"},
             method=method,
         )
-        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request)
+        opener.open(request)
 
     writers: list[clients.Client] = [
         clients.GrpcQueue(),
@@ -83,7 +84,12 @@ def write_marks() -> dict[str, str]:
     topic = sns.create_topic(Name=mark("SNS topic"))["TopicArn"]
     sqs = clients.aws("sqs", clients.address("sqs"))
     url = sqs.create_queue(QueueName="subscriber")["QueueUrl"]
-    queue = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])
+    queue = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])
+    assert json.loads(queue["Attributes"]["SqsManagedSseEnabled"]) == is_encrypted
+    port = int(os.environ["KONTIKI_BOOTSTRAP"].split(":")[1]) + 2
+    overview = json.load(opener.open(f"http://127.0.0.1:{port}/api/overview"))
+    notes = [note["text"] for note in overview["cluster"]["nodes"][0]["notes"]]
+    assert ("encrypted" in notes) == is_encrypted, notes
     sns.subscribe(
         TopicArn=topic, Protocol="sqs", Endpoint=queue["Attributes"]["QueueArn"]
     )
@@ -147,7 +153,7 @@ def check(folder: Path, is_encrypted: bool) -> None:
     with node(folder, flags + ["--encrypt"] * is_encrypted) as environment:
         backup = [KONTIKI, "backup", "create", str(backups), "--incremental", *key]
         subprocess.run(backup, env=environment, check=True)
-        write = [sys.executable, __file__, str(folder / "dev.log"), "write"]
+        write = [sys.executable, __file__, str(folder / "dev.log"), str(is_encrypted)]
         marks = json.loads(subprocess.check_output(write, env=environment))
         subprocess.run(backup, env=environment, check=True)
         expected = set() if is_encrypted else set(marks)
@@ -166,8 +172,8 @@ def check(folder: Path, is_encrypted: bool) -> None:
     print(f"encrypted: {is_encrypted}; found {len(expected)} of {len(marks)} marks")
 
 
-if sys.argv[2:] == ["write"]:
-    print(json.dumps(write_marks()))
+if sys.argv[2:] in (["True"], ["False"]):
+    print(json.dumps(write_marks(sys.argv[2] == "True")))
 else:
     for is_encrypted in False, True:
         with tempfile.TemporaryDirectory() as directory:

@@ -39,6 +39,7 @@ volumes:
   - name: encryption
     secret:
       secretName: {{ . | quote }}
+      defaultMode: 0440
       items:
         - key: keys
           path: keys

@@ -18,7 +18,7 @@
 {{- $keyContainer := dict }}
 {{- with $backup.keySecretName | default (.Values.encryption | default dict).secretName }}
 {{- $args = concat $args (list "--key-file" "/etc/kontiki/encryption/keys") }}
-{{- $_ := set $keyPod "volumes" (list (dict "name" "encryption" "secret" (dict "secretName" . "items" (list (dict "key" "keys" "path" "keys"))))) }}
+{{- $_ := set $keyPod "volumes" (list (dict "name" "encryption" "secret" (dict "secretName" . "defaultMode" 0440 "items" (list (dict "key" "keys" "path" "keys"))))) }}
 {{- $_ := set $keyContainer "volumeMounts" (list (dict "name" "encryption" "mountPath" "/etc/kontiki/encryption" "readOnly" true)) }}
 {{- end }}
 {{- $pod := dict }}

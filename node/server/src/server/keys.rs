@@ -15,7 +15,11 @@ use crate::exit::{Exit, Failure};
 pub(super) fn load(config: &Config) -> Result<Option<KeyFile>, Failure> {
     let (data_dir, key_file) = (&config.node.data_dir, config.storage.key_file.as_deref());
     let keys = key_file.map(KeyFile::load).transpose().map_err(|error| {
-        Failure::new(Exit::Key, anyhow!("{error}. Check storage.key_file; no data was changed"))
+        let mut reason = format!("{error}. Check storage.key_file; no data was changed");
+        if let Err(Error::WrongKey { needed, .. }) = directory::read(data_dir, None) {
+            reason = format!("{reason}. The data directory is encrypted with the key {needed}");
+        }
+        Failure::new(Exit::Key, anyhow!(reason))
     })?;
     let audit_file = config.access.audit_file.as_deref().filter(|_| keys.is_some());
     for (setting, path) in [("storage.key_file", key_file), ("access.audit_file", audit_file)] {

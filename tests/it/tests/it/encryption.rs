@@ -59,9 +59,13 @@ async fn a_wrong_key_changes_nothing_and_a_rotation_needs_only_a_restart() {
         cluster.node(1).start();
         assert_eq!(cluster.node(1).wait_for_exit().await.code(), Some(13));
         cluster.node(1).kill();
+        let mut check = Command::new(process::binary());
+        check.args(["config", "check", "--set", "node.id=1"]).env(KEY_FILE, &file);
+        let output = check.env("KONTIKI_NODE__DATA_DIR", &data).output().unwrap();
+        assert_eq!(output.status.code(), Some(13), "{output:?}");
     }
     let log = fs::read_to_string(&cluster.node(1).spec.log).unwrap();
-    assert!(log.contains(&format!("encrypted with the key {old_id}")), "{log}");
+    assert_eq!(log.matches(&format!("encrypted with the key {old_id}")).count(), 3, "{log}");
     assert!(!log.contains("corrupt") && !log.contains(old.lines().last().unwrap()), "{log}");
     assert_eq!(checksums(&data), before);
 
