@@ -1,14 +1,19 @@
 //! Incremental and encrypted backups, with the command line.
 
 use std::fs;
+use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base64::Engine as _;
 use kontiki_it::s3::{BUCKET, MockS3};
 use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{Cluster, LaunchConfig, files};
 use serde_json::{Value, json};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::command_line::{expect_success, kontiki, random_bytes};
 use crate::damaged_batches::{expect_error, run, run_with};
@@ -101,6 +106,56 @@ async fn incremental_backups_copy_only_changes_and_restore_like_a_full_one() {
     assert!(contents(&restored) == expected, "the restored data differs");
     let other = backup(&restored, &format!("{create} --incremental"));
     assert_eq!(other["incremental"], false, "another cluster's backup is no base");
+}
+
+/// Forwards connections to `node`, but closes each after `6 * PART_BYTES` of responses.
+async fn forward_and_cut(listener: TcpListener, node: SocketAddrV4, cuts: Arc<AtomicUsize>) {
+    loop {
+        let (mut client, cuts) = (listener.accept().await.unwrap().0, cuts.clone());
+        let mut server = TcpStream::connect(node).await.unwrap();
+        tokio::spawn(async move {
+            let ((mut requests, mut to_client), (responses, mut to_server)) =
+                (client.split(), server.split());
+            let mut responses = responses.take(6 * PART_BYTES);
+            tokio::select! {
+                _ = tokio::io::copy(&mut requests, &mut to_server) => {}
+                _ = tokio::io::copy(&mut responses, &mut to_client) => {}
+            }
+            cuts.fetch_add(usize::from(responses.limit() == 0), Ordering::Relaxed);
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_incremental_backup_resumes_after_broken_connections() {
+    let (scratch, cluster) = (ScratchDir::new("backups"), launch("resumed", 1).await);
+    let create = format!("create {}", scratch.path().display());
+    run(&cluster, "queue create jobs");
+    for topic in ["first", "second"] {
+        run(&cluster, &format!("topic create {topic} --partitions 1"));
+        produce(&cluster, topic, 0..100).await;
+    }
+    backup(&cluster, &create);
+    for topic in ["first", "second"] {
+        produce(&cluster, topic, 100..200).await;
+    }
+    run(&cluster, "topic delete-records second --partition 0 --before 30");
+
+    let (listener, cuts) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::default());
+    let proxy = listener.local_addr().unwrap();
+    tokio::spawn(forward_and_cut(listener, cluster.addresses()[0], Arc::clone(&cuts)));
+    let resumed = backup(&cluster, &format!("{create} --incremental --bootstrap {proxy}"));
+    assert!(cuts.load(Ordering::Relaxed) >= 3, "{cuts:?}");
+    assert!(resumed["new_bytes"].as_u64() < resumed["bytes"].as_u64(), "{resumed}");
+    let full = backup(&cluster, &format!("create {}", scratch.path().join("full").display()));
+    assert_eq!(resumed["rows"], full["rows"]);
+    fs::remove_dir_all(scratch.path().join("full")).unwrap();
+
+    let expected = contents(&cluster);
+    drop(cluster);
+    let restored = launch("resumed-restored", 1).await;
+    backup(&restored, &format!("restore {}", scratch.path().display()));
+    assert!(contents(&restored) == expected, "the restored data differs");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
