@@ -2,7 +2,8 @@
 //! `recover`.
 
 use std::io::Write as _;
-use std::path::Path;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use kontiki_it::{Cluster, LaunchConfig, files, wait};
@@ -12,8 +13,11 @@ use tokio_stream::StreamExt as _;
 use crate::command_line::{expect_success, kontiki};
 use crate::recovery::{recover, report, take_data};
 
-/// Every batch whose content has this text is damaged.
-const VICTIM: &str = "victim";
+/// Every batch with this text is damaged. Its length identifies it even in an encrypted file.
+const VICTIM: &str = match str::from_utf8(&[b'v'; 2_000]) {
+    Ok(text) => text,
+    Err(_) => unreachable!(),
+};
 
 /// The name and offset of each lost batch of [`start_and_damage`].
 const LOST: [(&str, u64); 7] = [
@@ -61,11 +65,25 @@ fn read_log(cluster: &Cluster) -> String {
     std::fs::read_to_string(&cluster.nodes[0].spec.log).unwrap()
 }
 
-fn damage(data: &Path) {
+/// Returns the file and offset of each segment frame that is long enough to hold [`VICTIM`].
+fn find_victims(data: &Path) -> Vec<(PathBuf, u64)> {
+    let mut found = Vec::new();
     for path in files::list_recursive(&data.join("segments")) {
-        while let Some(at) = files::find_bytes(&path, VICTIM.as_bytes()).unwrap() {
-            files::flip_bit(&path, at).unwrap();
+        for (at, header) in (0..).zip(std::fs::read(&path).unwrap().windows(8)) {
+            if let [b'k', b'f', b'r', b'1', 0, 0, high, low] = *header
+                && usize::from(u16::from_be_bytes([high, low])) >= VICTIM.len()
+            {
+                found.push((path.clone(), at));
+            }
         }
+    }
+    found
+}
+
+fn damage(data: &Path) {
+    for (path, at) in find_victims(data) {
+        let file = std::fs::File::options().write(true).open(path).unwrap();
+        file.write_all_at(b"damaged", at + 1_000).unwrap();
     }
 }
 
@@ -81,22 +99,22 @@ async fn start_and_damage(name: &str) -> Cluster {
         ("produce log --partition 1", "other"),
         ("topic create keys --set cleanup_policy=compact --set lookups=true", ""),
         ("produce keys --key-separator =", "a=kept"),
-        ("produce keys --key-separator =", "b=victim"),
+        ("produce keys --key-separator =", &format!("b={VICTIM}")),
         ("produce keys --key-separator =", "c=kept"),
         ("topic get keys c", ""),
         ("queue create jobs --set attempts_max=1", ""),
         ("queue send jobs first", ""),
-        ("queue send jobs victim", ""),
+        (&format!("queue send jobs {VICTIM}"), ""),
         ("queue create orders --set fifo=true", ""),
-        ("queue send orders victim --group a", ""),
+        (&format!("queue send orders {VICTIM} --group a"), ""),
         ("queue send orders behind --group a", ""),
         ("queue send orders beside --group b", ""),
         ("queue create dead --set length_max=1", ""),
         ("queue send dead occupant", ""),
         ("queue create moving --set dead_letter=dead --set time_to_live_ms=1", ""),
-        ("queue send moving victim", ""),
+        (&format!("queue send moving {VICTIM}"), ""),
         ("event append order --type Created", "1"),
-        ("event append order --type Paid --tag paid", "\"victim\""),
+        ("event append order --type Paid --tag paid", &format!("\"{VICTIM}\"")),
         ("event append order --type Shipped", "3"),
         ("event append other --type Created", "4"),
     ] {
@@ -281,7 +299,7 @@ async fn transfers_wait_at_a_lost_batch_until_it_is_skipped() {
     for body in BODIES {
         run(&cluster, &format!("queue send failed {body}"));
     }
-    for message in ["parked victim", "parked behind", "fine other"] {
+    for message in [format!("parked {VICTIM}").as_str(), "parked behind", "fine other"] {
         run(&cluster, &format!("queue send {message}"));
     }
     wait::until("parked dead letters", || async {
@@ -337,7 +355,7 @@ async fn a_deleted_queue_moves_the_dead_letters_behind_a_lost_batch() {
     for command in [
         "queue create dead",
         "queue create jobs --set dead_letter=dead",
-        "queue send jobs victim",
+        &format!("queue send jobs {VICTIM}"),
         "queue send jobs intact",
     ] {
         run(&cluster, command);
@@ -376,10 +394,7 @@ async fn a_batch_is_not_skipped_while_a_replica_may_have_a_copy() {
     expect_success(&run_with(&cluster, "produce log", VICTIM));
     for node in &cluster.nodes {
         wait::until("the batch on every node", || async {
-            let mut paths = files::list_recursive(&node.spec.data.join("segments")).into_iter();
-            let has_batch =
-                |path: &Path| matches!(files::find_bytes(path, VICTIM.as_bytes()), Ok(Some(_)));
-            paths.any(|path| has_batch(&path)).then_some(()).ok_or("not yet")
+            find_victims(&node.spec.data).pop().ok_or("not yet")
         })
         .await;
     }
@@ -401,5 +416,5 @@ async fn a_batch_is_not_skipped_while_a_replica_may_have_a_copy() {
     cluster.node(3).start();
     cluster.wait_ready().await;
     expect_error(&cluster, &skip_command("log", 0), "is readable");
-    assert_eq!(run(&cluster, "consume log --until-end"), "victim\n");
+    assert_eq!(run(&cluster, "consume log --until-end"), format!("{VICTIM}\n"));
 }

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use kontiki_it::{Cluster, LaunchConfig, files};
+use kontiki_encryption::{KeyFile, StreamCipher, directory};
+use kontiki_it::{Cluster, LaunchConfig, files, process};
 use sha2::{Digest as _, Sha256};
 
 use crate::command_line::expect_success;
@@ -44,12 +45,22 @@ async fn stop_flushed(cluster: &mut Cluster, id: u32) {
     cluster.node(id).terminate().await;
 }
 
+/// Returns the offset of `text` in an SST file of the directory `data`, which may be encrypted.
+fn find_text(data: &Path, path: &Path, text: &str) -> Option<u64> {
+    let mut bytes = std::fs::read(path).unwrap();
+    if let Some(file) = process::key_file() {
+        let key = directory::read(data, Some(&KeyFile::load(&file).unwrap())).unwrap().unwrap().key;
+        StreamCipher::new(&key, &bytes).unwrap().apply(0, &mut bytes);
+    }
+    bytes.windows(text.len()).position(|it| it == text.as_bytes()).map(|at| at as u64)
+}
+
 /// Damages each SST file that has `text`, and removes its parity.
 fn damage(data: &Path, text: &str) {
     let mut count = 0;
     for path in files::list_recursive(data) {
         if path.extension() == Some("sst".as_ref())
-            && let Some(at) = files::find_bytes(&path, text.as_bytes()).unwrap()
+            && let Some(at) = find_text(data, &path, text)
         {
             files::flip_bit(&path, at).unwrap();
             // An earlier call may have removed it.
