@@ -65,7 +65,9 @@ async fn a_wrong_key_changes_nothing_and_a_rotation_needs_only_a_restart() {
         assert_eq!(output.status.code(), Some(13), "{output:?}");
     }
     let log = fs::read_to_string(&cluster.node(1).spec.log).unwrap();
-    assert_eq!(log.matches(&format!("encrypted with the key {old_id}")).count(), 3, "{log}");
+    let errors = log.lines().filter(|line| line.starts_with("kontiki: "));
+    let needed = format!("encrypted with the key {old_id}");
+    assert_eq!(errors.filter(|line| line.contains(&needed)).count(), 3, "{log}");
     assert!(!log.contains("corrupt") && !log.contains(old.lines().last().unwrap()), "{log}");
     assert_eq!(checksums(&data), before);
 

@@ -247,6 +247,7 @@ async fn a_shard_without_a_replica_is_reported_and_restored_empty() {
     assert_eq!(report["complete"].as_bool(), Some(false), "{report}");
     let mut unprinted = Command::new(process::binary());
     unprinted.arg("recover").arg(&data[0]).arg("--to").arg(kept.path().join("unprinted"));
+    unprinted.args(process::key_file().iter().flat_map(|file| [Path::new("--key-file"), file]));
     let unprinted = unprinted.stdout(std::fs::File::create("/dev/full").unwrap()).output().unwrap();
     expect_refusal(&unprinted, INCOMPLETE, "failed to write the report");
     let lost = &report["shards"][shard as usize];
