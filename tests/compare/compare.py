@@ -38,7 +38,7 @@ def parse_arguments() -> argparse.Namespace:
     add(
         "--warm-up",
         type=float,
-        default=150,
+        default=420,
         metavar="SECONDS",
         help="the longest warm-up of Kafka, and five times that of a Java tool "
         "(default: %(default)s)",
