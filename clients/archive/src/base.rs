@@ -157,3 +157,75 @@ pub(crate) async fn check_reused_files(target: &Target, manifest: &Manifest) -> 
         None => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kontiki_client::v1::{BackupRow, BackupShard};
+
+    use super::*;
+    use crate::draft::Draft;
+    use crate::manifest::{ShardFiles, path};
+
+    const WEEK: Duration = Duration::from_secs(7 * 86_400);
+
+    fn header(cluster_id: &str, second: u8) -> BeginBackupResponse {
+        BeginBackupResponse {
+            backup_id: vec![second; 16].into(),
+            cluster_id: cluster_id.to_owned(),
+            time_ms: i64::from(second) * 1_000,
+            shards: vec![BackupShard { shard: 1, node_id: 1 }],
+            ..BeginBackupResponse::default()
+        }
+    }
+
+    /// Stores a backup of a running cluster. Only a node of this release provides an index.
+    async fn store(
+        target: &Target,
+        second: u8,
+        has_index: bool,
+        base: Option<&Manifest>,
+    ) -> Manifest {
+        let header = header("ours", second);
+        let draft = Draft::begin(target, &header, base.map(Manifest::own_set)).await.unwrap();
+        let mut index = None;
+        if has_index {
+            let path = file::index_path(&draft.name, 1);
+            index = Some(draft.write(path, index::encode(Vec::new())).await.unwrap());
+        }
+        let shards = vec![ShardFiles { shard: 1, files: Vec::new(), index }];
+        draft.finish(Ok::<_, Error>(shards)).await.unwrap().manifest
+    }
+
+    #[tokio::test]
+    async fn a_foreign_recovered_or_format_1_backup_is_no_base() {
+        let directory = tempfile::tempdir().unwrap();
+        let target = Target::open(directory.path().to_str().unwrap(), false).unwrap();
+        let base = async |cluster_id: &str| {
+            select(&target, &header(cluster_id, 99), WEEK).await.unwrap().map(|it| it.time_ms)
+        };
+        store(&target, 1, true, None).await;
+        assert_eq!((base("ours").await, base("theirs").await), (Some(1_000), None));
+        assert_eq!(store(&target, 2, false, None).await.format, 1);
+        assert_eq!(base("ours").await, None);
+
+        store(&target, 3, true, None).await;
+        assert_eq!(base("ours").await, Some(3_000));
+        let row = || Ok::<_, Error>(BackupRow { key: "k".into(), ..BackupRow::default() });
+        crate::assemble(&target, &header("ours", 4), |_| [row()].into_iter()).await.unwrap();
+        assert_eq!(base("ours").await, None);
+    }
+
+    /// The `--keep` of earlier releases deletes only backups whose manifest has format 1.
+    #[tokio::test]
+    async fn no_backup_of_a_set_has_format_1() {
+        let directory = tempfile::tempdir().unwrap();
+        let target = Target::open(directory.path().to_str().unwrap(), false).unwrap();
+        let full = store(&target, 1, true, None).await;
+        let from_older_node = store(&target, 2, false, Some(&full)).await;
+        for manifest in [full, from_older_node] {
+            let stored = target.get(&path(&manifest.original_name())).await.unwrap().unwrap();
+            let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
+            assert_eq!(stored["format"], 2);
+        }
+    }
+}

@@ -182,3 +182,53 @@ impl<'a> ShardWriter<'a> {
         Ok(ShardFiles { shard, files, index })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Target;
+
+    /// Adds one part for each key, as a node does that ignores the known ranges.
+    async fn add(
+        writer: &mut ShardWriter<'_>,
+        keys: impl Iterator<Item = u8>,
+        digest: &'static str,
+    ) {
+        for key in keys {
+            let mut part = latest::BackupPart::default();
+            part.rows = vec![v1::BackupRow { key: vec![key].into(), ..Default::default() }];
+            (part.crc, part.digest) = (checksum(&part.rows), digest.into());
+            writer.add(part).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_is_reused_or_read_twice_if_an_older_node_ignores_the_known_ranges() {
+        let directory = tempfile::tempdir().unwrap();
+        let target = Target::open(directory.path().to_str().unwrap(), false).unwrap();
+        let [first, second] = [1_u8, 2].map(|number| v1::BeginBackupResponse {
+            backup_id: vec![number; 16].into(),
+            time_ms: number.into(),
+            ..Default::default()
+        });
+        let draft = Draft::begin(&target, &first, None).await.unwrap();
+        let mut writer = ShardWriter::new(&draft, 1);
+        add(&mut writer, 0..100, "digest").await;
+        let shards = writer.finish().await.map(|shard| vec![shard]);
+        let full = draft.finish(shards).await.unwrap().manifest;
+        let draft = Draft::begin(&target, &second, Some(full.own_set())).await.unwrap();
+        let base = Base::open(&target, Some(full)).await.unwrap().unwrap();
+        let known = base.parts(&target, 1).await.unwrap();
+
+        // The first 10 and the last 20 rows have been deleted. The stream passes the first page.
+        let mut writer = ShardWriter::new(&draft, 1);
+        let page = next_page(&known, &writer.after);
+        add(&mut writer, 10..80, "").await;
+        assert!(page.len() == PAGE_RANGES && !writer.end_page(page));
+        assert_eq!(writer.after, [79].as_slice());
+        assert!(writer.end_page(next_page(&known, &writer.after)));
+        let ShardFiles { files, index, .. } = writer.finish().await.unwrap();
+        let files = Vec::from_iter(files.into_iter().map(|file| (file.rows, file.reused)));
+        assert_eq!((files, index), (vec![(70, None)], None));
+    }
+}

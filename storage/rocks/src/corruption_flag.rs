@@ -83,6 +83,7 @@ mod tests {
         assert!(matches!(engine.write(WriteBatch::new()), Err(Error::Poisoned(_))));
         assert!(engine.corruption().is_some_and(Error::is_corrupt));
         drop(engine);
+        assert_eq!(fs::read(dir.path().join(FILE)).unwrap(), b"", "an error can contain keys");
 
         assert!(open_error(dir.path()).is_corrupt());
         assert!(open_error(dir.path()).is_corrupt(), "second open must fail too");

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_state::settings::Overrides;
+use kontiki_state::settings::{CleanupPolicy, Overrides};
 use kontiki_storage::id::ShardId;
 
 use super::node::{TestNode, node_with_raft, record};
 use crate::Kind;
 use crate::backup::{BackupInfo, BackupPart, KnownRange};
+use crate::produce::Record;
 
 async fn read(
     node: &TestNode,
@@ -45,6 +46,12 @@ async fn known_parts_and_changes_are_the_rows_of_a_full_backup_of_the_same_cut()
     let node = node_with_raft(raft).await;
     node.create("log", 8, Overrides::default()).await;
     node.create("gone", 8, Overrides::default()).await;
+    let cleanup_policy = Some(CleanupPolicy::Compact);
+    let compacted =
+        Overrides { cleanup_policy, compaction_lag_ms_max: Some(1_000), ..Overrides::default() };
+    node.create("keys", 8, compacted).await;
+    node.create("expiring", 8, Overrides { retention_bytes: Some(20_000), ..Overrides::default() })
+        .await;
     node.create_queue("jobs", &[]).await;
     let shard = node.broker.node().catalog.locate("jobs", 0).unwrap().shard;
     let (mut base, mut reused) = (Vec::<BackupPart>::new(), 0);
@@ -53,6 +60,11 @@ async fn known_parts_and_changes_are_the_rows_of_a_full_backup_of_the_same_cut()
         for partition in 0..8 {
             let topic = if round < 5 { "gone" } else { "log" };
             node.produce(topic, partition, vec![record(&body)]).await.unwrap();
+            node.produce("expiring", partition, vec![record(&body)]).await.unwrap();
+            // Compaction rewrites some of these batches, and removes the others.
+            let keyed = |key: u8| Record { key: Some(vec![key].into()), ..record(&body) };
+            let keys = [round % 2, if round % 4 == 0 { 2 + round } else { round % 2 }];
+            node.produce("keys", partition, keys.map(keyed).into()).await.unwrap();
         }
         node.send_one("jobs", body).await;
         if round % 4 == 3 {
@@ -92,6 +104,10 @@ async fn known_parts_and_changes_are_the_rows_of_a_full_backup_of_the_same_cut()
         base = parts;
     }
     assert!(reused > 100, "only {reused} parts were reused");
+    for partition in 0..8 {
+        assert!(node.state("keys", partition).unwrap().batches < 15, "nothing was compacted");
+        assert!(node.state("expiring", partition).unwrap().batches < 15, "nothing has expired");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use kontiki_storage::{Engine as _, Error, Family, WriteBatch};
 use super::*;
 use crate::tests::engine::{crash_image, newest_file, numbers, put, sync, test_options};
 use crate::tests::power_cut::flush;
-use crate::{Overlay, RocksEngine};
+use crate::{Overlay, RocksEngine, Salvage};
 
 const HEADER: usize = StreamCipher::HEADER_BYTES;
 
@@ -48,6 +48,40 @@ fn no_file_contains_a_key_or_a_value() {
         let found = [count(b"secret key"), count(b"hidden value")];
         // Without a key: the WAL, the journal and the SST file, and for keys also the MANIFEST.
         assert!(if key.is_some() { found == [0, 0] } else { found >= [4, 3] }, "{found:?}");
+    }
+}
+
+#[test]
+fn a_manual_compaction_an_overlay_and_a_salvage_leave_no_plain_text() {
+    for key in [Some(Key::generate()), None] {
+        let root = tempfile::tempdir().unwrap();
+        let [dir, image, overlay, salvage] =
+            ["rows", "image", "overlay", "salvage"].map(|name| root.path().join(name));
+        let engine = RocksEngine::open(&dir, test_options(), key.as_ref()).unwrap();
+        let write = || {
+            let mut batch = WriteBatch::new();
+            batch.put(Family::State, "secret", "value");
+            engine.write(batch).unwrap();
+            sync(&engine);
+        };
+        write();
+        // RocksDB logs the bounds of a manual compaction, in hexadecimal.
+        let (db, family) = (&engine.store.db, engine.store.handle(Family::State));
+        db.compact_range_cf(family, Some("secret"), Some("secrets"));
+        write();
+        crash_image(&dir, &image);
+        let _overlay = Overlay::open(&image, &overlay, key.as_ref()).unwrap();
+        let salvaged = Salvage::run(&image, &salvage, key.as_ref()).unwrap();
+        sync(&salvaged.engine);
+        for dir in [image, overlay, salvage.join("source"), salvage.join("new")] {
+            let files = contents(&dir);
+            let has = |text: &str| {
+                files
+                    .iter()
+                    .any(|(_, bytes)| memchr::memmem::find(bytes, text.as_bytes()).is_some())
+            };
+            assert_eq!((has("secret"), has("736563726574")), (key.is_none(), false), "{dir:?}");
+        }
     }
 }
 

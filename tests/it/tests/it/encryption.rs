@@ -1,12 +1,12 @@
 //! Encryption at rest: wrong keys, rotation, conversion and `recover`.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kontiki_it::fixture::Fixture;
 use kontiki_it::scratch::ScratchDir;
-use kontiki_it::{Cluster, LaunchConfig, process, wait};
+use kontiki_it::{Cluster, LaunchConfig, files, process, wait};
 use serde_json::{Value, json};
 
 use crate::command_line::expect_success;
@@ -115,6 +115,63 @@ async fn a_cluster_is_converted_node_by_node_while_it_serves() {
     }
     assert!(!run(&fixture.cluster, "cluster describe").contains("not encrypted"));
     fixture.stop_and_verify("conversion").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn plain_and_encrypted_replicas_have_equal_digests_and_repair_each_other() {
+    let scratch = ScratchDir::new("keys");
+    let (file, target) = (scratch.path().join("master.key"), scratch.path().join("backups"));
+    let key_id = key_command("generate", &file);
+    let config = LaunchConfig {
+        config: Some("[cluster]\nshards = 1\n".to_owned()),
+        ..LaunchConfig::default()
+    };
+    let mut cluster = Cluster::launch("mixed-modes", 3, config).await;
+    cluster.wait_until_stable(3).await;
+    cluster.node(1).terminate().await;
+    cluster.node(1).wipe();
+    cluster.node(1).environment.push((KEY_FILE, file.display().to_string()));
+    cluster.node(1).start();
+    cluster.wait_ready().await;
+    wait_for_key_ids(&cluster, json!([key_id, null, null])).await;
+    cluster.wait_until_stable(3).await;
+    run(&cluster, "topic create log --partitions 1");
+    let lines = ["a", "b", "c"].map(|letter| letter.repeat(50_000) + "\n");
+    for line in &lines {
+        expect_success(&run_with(&cluster, "produce log", line));
+    }
+    let create = format!("backup create {} --incremental --output json", target.display());
+    let mut created = Value::Null;
+    for id in [1, 2] {
+        cluster.transfer_leadership(1, id).await;
+        created = serde_json::from_str(&run(&cluster, &create)).unwrap();
+    }
+    let manifest = target.join(created["backup"].as_str().unwrap()).join("manifest.json");
+    let manifest: Value = serde_json::from_slice(&fs::read(manifest).unwrap()).unwrap();
+    let stored = manifest["shards"][1]["files"].as_array().unwrap();
+    assert!(!stored.is_empty() && stored.iter().all(|it| it["reused"].is_object()), "{manifest}");
+
+    // Node 3 stays down, so each of the others must get its batch from the other mode.
+    for id in 1..=3 {
+        cluster.node(id).terminate().await;
+    }
+    for (id, at) in [(1, 25_000), (2, 75_000)] {
+        let segments = files::list_recursive(&cluster.node(id).spec.data.join("segments"));
+        let has_payloads = |path: &&PathBuf| {
+            fs::read(path).unwrap().get(at..at + 64).is_some_and(|it| it != [0; 64])
+        };
+        files::flip_bit(segments.iter().find(has_payloads).unwrap(), at as u64).unwrap();
+        cluster.node(id).start();
+    }
+    for id in [1, 2] {
+        cluster.node(id).wait_ready().await;
+    }
+    for id in [1, 2] {
+        cluster.transfer_leadership(1, id).await;
+        assert!(run(&cluster, "consume log --until-end") == lines.concat(), "the records differ");
+        let log = fs::read_to_string(&cluster.node(id).spec.log).unwrap();
+        assert!(log.contains("repaired a record batch"), "{log}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
