@@ -221,3 +221,16 @@ fn subscription_encodings_are_frozen() {
     let frozen: Vec<&str> = include_str!("frozen.txt").lines().collect();
     assert_eq!(encoded, frozen, "{}", encoded.join("\n"));
 }
+
+#[test]
+fn waits_for_replicas_and_deliveries_are_frozen() {
+    let requests = [
+        (Request::Replicated { replicas: 3, wait_ms: 4 }, "01821828820304"),
+        (Request::AwaitDeliveries { queue: 7, messages: 8, wait_ms: 9 }, "0182182983070809"),
+    ];
+    for (request, frozen) in requests {
+        assert_eq!(hex(&request.encode()), frozen);
+        assert_eq!(Request::decode(&request.encode()), Ok(request));
+    }
+    assert_eq!(hex(&Response::Replicated(true).encode()), "0182182881f5");
+}

@@ -61,3 +61,20 @@ fn rows_of_single_messages_are_merged_when_their_page_changes() {
     assert_eq!(fixture.delivery_rows(), [(0, 2), (16, 2)]);
     fixture.assert_stored_leases(&grants);
 }
+
+#[test]
+fn the_encoding_of_a_page_is_frozen() {
+    let first_row = |level: FeatureLevel| {
+        let mut fixture = Fixture::at_level(level);
+        fixture.create(QUEUE, QueueSettings::default());
+        fixture.send(3);
+        fixture.receive(3);
+        fixture.shard.reload();
+        let rows = fixture.shard.rows.all();
+        rows.iter().find(|(key, _)| key[8] == 33).unwrap().1.to_vec()
+    };
+    let single = first_row(FeatureLevel(FeatureLevel::DELIVERY_PAGES.0 - 1));
+    // Version 2, and one run: its start, its count, and the frozen row of its first message.
+    let page = [&[2, 0x81, 0x83, 0, 3], &single[1..]].concat();
+    assert_eq!(first_row(FeatureLevel::DELIVERY_PAGES), page);
+}
