@@ -12,6 +12,7 @@ use kontiki_storage::{Family, View, WriteBatch};
 
 use super::*;
 use crate::node::RaftNodeConfig;
+use crate::tests::cluster::{Cluster, PAYLOAD_BYTES, row_key, until};
 use crate::{Machine, MachineFactory, Options, Stamp, tests};
 
 const SHARD: ShardId = ShardId(1);
@@ -110,4 +111,26 @@ async fn only_a_leader_can_hold_a_shard() {
     let until = Instant::now() + Duration::from_secs(60);
     let missing = node.hold(ShardId(2), until).await;
     assert!(matches!(missing, Err(HoldError::Leader(ReadError::NotLeader { .. }))));
+}
+
+#[tokio::test]
+async fn a_part_is_unchanged_after_segment_compaction_has_moved_its_payloads() {
+    let cluster = Cluster::new(Cluster::options()).await;
+    cluster.store(0..100, PAYLOAD_BYTES).await;
+    let copy = async || {
+        let until = Instant::now() + Duration::from_secs(30);
+        cluster.nodes[0].hold(SHARD, until).await.unwrap().release().await.unwrap()
+    };
+    // The range includes the replica's `applied` row, which every entry changes.
+    let keys = KeyRange::prefix(&[]).before(key::strip_space(&row_key(Space::first(SHARD), 5)));
+    let (before, location) = (copy().await, cluster.location(0, 0));
+    let rows = before.rows(keys.clone()).next_part().unwrap();
+    let digest = before.digest(&rows);
+    drop(before);
+    cluster.delete(5..90).await;
+    until("a compaction", || cluster.location(0, 0) != location).await;
+    assert_eq!(rows.len(), 5);
+    assert!(copy().await.unchanged_bytes(keys.clone(), &digest).unwrap().is_some());
+    cluster.delete(4..5).await;
+    assert_eq!(copy().await.unchanged_bytes(keys, &digest).unwrap(), None);
 }
