@@ -8,7 +8,7 @@ use kontiki_it::{Cluster, LaunchConfig, wait};
 use kontiki_proto::v1::{self, NodeState};
 
 use crate::command_line::{expect_success, kontiki};
-use crate::damaged_batches::{run, wait_for_text};
+use crate::damaged_batches::{run, run_with};
 use kontiki_it::fixture::Fixture;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -75,9 +75,13 @@ async fn a_removal_finishes_while_another_voter_is_far_behind_and_nothing_moves_
     let config = Some("[cluster]\nshards = 2\n".to_owned());
     let config = LaunchConfig { config, ..LaunchConfig::default() };
     let mut cluster = Cluster::launch("down-voter", 5, config).await;
-    wait_for_text(&cluster, "cluster health", "healthy: all").await;
     for (shard, nodes) in [(1, "1,4,5"), (2, "1,2,5")] {
-        run(&cluster, &format!("cluster move-shard {shard} --to {nodes}"));
+        wait::until("the shard's initialization", || async {
+            let output =
+                run_with(&cluster, &format!("cluster move-shard {shard} --to {nodes}"), "");
+            if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
+        })
+        .await;
     }
     let voters = async |cluster: &Cluster| {
         let shards = cluster.describe().await.shards.into_iter().skip(1);
