@@ -86,7 +86,10 @@ async fn complete(node: &RaftNode, shard: &Shard) -> Result<(), CopyError> {
     {
         return Err(refusal.into());
     }
-    let Some(members) = completion.members_if_selected().await? else { return Ok(()) };
+    if completion.members_if_selected().await?.is_none() {
+        return Ok(());
+    }
+    // The first reports count, because a member may have applied entries since it was read.
     let lost_before_ms = lost_before_ms(&applied, members.iter().map(|(_, report)| report));
     completion.finish(&gaps, lost_before_ms).await
 }

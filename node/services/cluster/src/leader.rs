@@ -228,23 +228,28 @@ impl Cluster {
     }
 
     /// Returns a replica for which a change to the `wanted` voters must wait: a new one that has
-    /// not caught up, or one without which the old or the new voters have no up-to-date majority.
+    /// not caught up, or one without which they have no working majority.
     fn awaited_replica(
         &self,
         shard: &Shard,
         status: &Status,
         wanted: &BTreeSet<ReplicaId>,
     ) -> Option<ReplicaId> {
-        let lag = |replica: &ReplicaId| self.lag_of(shard, status, *replica);
-        let is_behind = |it: &ReplicaId| !self.0.raft.reachable(it.node()) || !lag(it).is_small();
-        let missing_from_majority = |voters: Vec<ReplicaId>| {
-            let behind = Vec::from_iter(voters.iter().copied().filter(is_behind));
-            behind.first().copied().filter(|_| 2 * behind.len() >= voters.len())
+        let is_lost = |replica: &ReplicaId| {
+            self.with_catalog(|it| {
+                it.placement(shard.id()).is_some_and(|it| it.lost.contains(replica))
+            })
         };
-        let mut new = wanted.iter().copied().filter(|it| !status.voters.contains(it));
-        new.find(|it| !lag(it).is_caught_up())
-            .or_else(|| missing_from_majority(wanted.iter().copied().collect()))
-            .or_else(|| missing_from_majority(status.voters.clone()))
+        // On an idle shard, a replica that stores nothing has no lag either.
+        let is_working = |replica: &ReplicaId| {
+            self.0.raft.reachable(replica.node())
+                && self.is_caught_up(shard, status, *replica)
+                && !self.has_halted(status, *replica)
+                && !is_lost(replica)
+        };
+        let others = Vec::from_iter(wanted.iter().copied().filter(|it| !is_working(it)));
+        let new = others.iter().find(|replica| !status.voters.contains(replica));
+        new.or(others.first().filter(|_| 2 * others.len() >= wanted.len())).copied()
     }
 
     /// Reports a Raft group's voters to the catalog, after confirming that this node still leads

@@ -121,6 +121,14 @@ async fn a_removal_finishes_while_another_voter_is_far_behind_and_nothing_moves_
     let plan: serde_json::Value = serde_json::from_str(&plan).unwrap();
     assert_eq!(plan["moves"], serde_json::json!([]), "{plan}");
     assert!(plan["transfers"].as_array().unwrap().iter().all(|it| it["to"] != 4), "{plan}");
+    run(&cluster, "cluster rebalance --wait 1min");
+    run(&cluster, "cluster move-shard 0 --to 1,2,3");
+    wait::until("the rebalance to wait for the empty node", || async {
+        let output = run_with(&cluster, "cluster rebalance --wait 1s", "");
+        let is_waiting = String::from_utf8_lossy(&output.stderr).contains("empty nodes: 4");
+        if is_waiting { Ok(()) } else { Err(format!("{output:?}")) }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
