@@ -133,6 +133,16 @@ OWN_VALUES = [
         lambda d: d.kafka > d.kontiki >= 0 and d.scenario == "transactions",
     ),
     Intended(
+        "Kafka ends a response with a segment, and starts one after a record of 1970",
+        "Partitions.Records",
+        lambda d: (
+            only_kontiki(d)
+            and (batches := d.field("Records"))
+            and any(0 <= it["MaxTimestamp"] < DAY_MS for it in batches)
+            and d.kontiki["BaseOffset"] > batches[-1]["BaseOffset"]
+        ),
+    ),
+    Intended(
         "Nodes with few groups ask for faster heartbeats, to rebalance sooner",
         "HeartbeatIntervalMs",
         lambda d: 0 < d.kontiki < d.kafka,
@@ -266,6 +276,15 @@ ACCEPTED = [
         lambda d: d.kafka == 35 and d.partition()["Timestamp"] < -2,
     ),
     Intended(
+        "No client is a replica, so one with a replica id keeps its isolation level",
+        r"ListOffsets.*\.(Offset|Timestamp|LeaderEpoch)",
+        lambda d: (
+            d.scenario == "transactions"
+            and (d.request["ReplicaId"], d.request.get("IsolationLevel")) == (0, 1)
+            and d.kontiki < d.kafka
+        ),
+    ),
+    Intended(
         "A heartbeat that joins may omit its timeout, subscription and partitions",
         "ConsumerGroupHeartbeat.ErrorCode",
         lambda d: (
@@ -321,6 +340,14 @@ REFUSED = [
         "Kafka fails with UNKNOWN_SERVER_ERROR; Kontiki names the problem",
         "ErrorCode",
         lambda d: d.kafka == -1 and names_problem(d),
+    ),
+    Intended(
+        "Kafka fails as a whole on a topic without name and id; Kontiki reports it",
+        r"Metadata\.(Brokers|ClusterId|ControllerId|Topics)",
+        lambda d: (
+            [it["ErrorCode"] for it in d.field("Topics")] == [-1]
+            and [it["ErrorCode"] for it in d.field("Topics", 1)] == [100]
+        ),
     ),
     Intended(
         "These fields of a failed item have no meaning",

@@ -141,11 +141,11 @@ async fn compacted_topics_are_created_altered_and_copied() {
     assert_eq!(set(&mut client, 1, "max.compaction.lag.ms", 0, "999").await, 40);
     assert_eq!(set(&mut client, 1, "max.compaction.lag.ms", 0, "1000").await, 0);
     for (operation, item, code, policy) in [
-        (2, "compact", 0, "compact,delete"),
+        (2, "compact", 0, "delete,compact"),
         (3, "delete", 0, "compact"),
         (3, "compact", 0, ""),
         (1, "", 0, "delete"),
-        (2, "compact", 0, "compact,delete"),
+        (2, "compact", 0, "delete,compact"),
     ] {
         assert_eq!(set(&mut client, 1, "cleanup.policy", operation, item).await, code);
         let configs = describe(&mut client, 4, TOPIC, "orders").await;

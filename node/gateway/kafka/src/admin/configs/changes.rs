@@ -71,10 +71,7 @@ impl SettingChanges {
             } else if let ConfigMapping::Native(name, _) = row.mapping {
                 changes.reset.push(name.to_owned());
             }
-            let is_verbatim = matches!(change, ConfigChange::Set(_));
-            let given = value.filter(|value| {
-                changes.described(row).is_none_or(|described| is_verbatim && described != *value)
-            });
+            let given = value.filter(|value| changes.described(row).as_ref() != Some(value));
             changes.given.insert(row.name.to_owned(), given);
         }
         Ok(changes)
