@@ -1,17 +1,19 @@
 """The intended differences between Kafka's and Kontiki's responses."""
 
-import re
-import time
-from collections.abc import Callable
-from typing import NamedTuple
+from _kafka_conditions import (
+    ABSENT,
+    DAY_MS,
+    Intended,
+    always,
+    has_records_from,
+    is_internal,
+    is_server_time,
+    names_problem,
+    only_kafka,
+    only_kontiki,
+    values,
+)
 
-from _kafka_wire import CONTROL
-
-# Stands for an item that only the other server's list has.
-ABSENT = "absent"
-# The timestamp of produced records. It is earlier than any that a server assigns.
-NOW_MS = int(time.time() - 60) * 1_000
-DAY_MS = 86_400_000
 # Each server issues its own ids. The values name the kind of id.
 ISSUED = {"TopicId": "TopicId", "ProducerId": "ProducerId", "ClusterId": "ClusterId"}
 ISSUED |= {"MemberId": "MemberId", "Leader": "MemberId"}
@@ -45,60 +47,6 @@ MISSING_FEATURES = {
         "eligible.leader.replicas",
     )
 }
-
-
-class Intended(NamedTuple):
-    """A reason, a pattern for the end of a field's path, and a further condition."""
-
-    reason: str
-    path: str
-    condition: Callable
-    # Whether the servers then have different states, which ends the scenario.
-    diverges: bool = False
-
-    def matches(self, difference):
-        found = re.search(rf"\b({self.path})$", difference.path)
-        return found and self.condition(difference)
-
-
-def always(_difference):
-    return True
-
-
-def values(*pairs):
-    return lambda d: (d.kafka, d.kontiki) in pairs
-
-
-def is_server_time(timestamp):
-    return NOW_MS + 1_000 < timestamp < NOW_MS + DAY_MS
-
-
-def only_kafka(d):
-    """Returns the item if only Kafka's list has it."""
-    return d.kafka if d.kontiki == ABSENT else {}
-
-
-def only_kontiki(d):
-    return d.kontiki if d.kafka == ABSENT else {}
-
-
-def has_records_from(d, offset):
-    """Whether the first fetched batch from this offset on is not a marker."""
-    later = [it for it in d.field("Records") if it["BaseOffset"] >= offset]
-    return later and not later[0]["Attributes"] & CONTROL
-
-
-def names_problem(d):
-    """Whether Kontiki reports an error here, or for each topic of the response."""
-    topics = d.field("Responses", 1) or d.field("Topics", 1) or []
-    items = [it for topic in topics for it in topic.get("Partitions") or [topic]]
-    return d.kontiki or items and all(it.get("ErrorCode") for it in items)
-
-
-def is_internal(topic):
-    name = topic.get("Name") or topic.get("Topic") or topic.get("ResourceName")
-    return name in ("__consumer_offsets", "__transaction_state")
-
 
 # Values that depend on the server, its clock or its history.
 OWN_VALUES = [
@@ -141,6 +89,21 @@ OWN_VALUES = [
             and any(0 <= it["MaxTimestamp"] < DAY_MS for it in batches)
             and d.kontiki["BaseOffset"] > batches[-1]["BaseOffset"]
         ),
+    ),
+    Intended(
+        "A number is described as it was given. Kafka adds a decimal place",
+        "Configs.Value",
+        lambda d: d.kafka == f"{d.kontiki}.0",
+    ),
+    Intended(
+        "Kafka has its default retention in hours, which it omits as a synonym",
+        "Synonyms",
+        lambda d: only_kontiki(d).get("Name") == "log.retention.ms",
+    ),
+    Intended(
+        "Kafka's list of aborted transactions is null if it has read no records",
+        "AbortedTransactions",
+        lambda d: (d.kafka, d.kontiki) == (None, []) and not d.field("Records"),
     ),
     Intended(
         "Nodes with few groups ask for faster heartbeats, to rebalance sooner",
@@ -345,8 +308,8 @@ REFUSED = [
         "Kafka fails as a whole on a topic without name and id; Kontiki reports it",
         r"Metadata\.(Brokers|ClusterId|ControllerId|Topics)",
         lambda d: (
-            [it["ErrorCode"] for it in d.field("Topics")] == [-1]
-            and [it["ErrorCode"] for it in d.field("Topics", 1)] == [100]
+            {it["ErrorCode"] for it in d.field("Topics")} == {-1}
+            and 100 in [it["ErrorCode"] for it in d.field("Topics", 1)]
         ),
     ),
     Intended(
@@ -398,9 +361,9 @@ REFUSED = [
         lambda d: d.kontiki == 25 and "not a consumer group" in d.field("ErrorMessage"),
     ),
     Intended(
-        "The committer is checked before the producer",
+        "The committer and the size of metadata are checked before the producer",
         "TxnOffsetCommit.Topics.Partitions.ErrorCode",
-        values((47, 25), (49, 25)),
+        values((47, 25), (49, 25), (49, 12)),
     ),
     Intended(
         "Assignments are checked before the topic, and counts before configs",
@@ -559,6 +522,19 @@ DESIGN = [
             and d.field("TransactionState") != "Ongoing"
             or only_kafka(d)
             and d.request.get("DurationFilter", -1) >= 0
+        ),
+    ),
+    Intended(
+        "Adding an empty list of partitions begins no transaction",
+        "TransactionState|TransactionStartTimeMs",
+        lambda d: (
+            (d.field("TransactionState"), d.field("TransactionState", 1))
+            == ("Ongoing", "Empty")
+            and d.field("Topics") == []
+            and any(
+                it.startswith("AddPartitionsToTxn") and "'Partitions': []" in it
+                for it in d.history
+            )
         ),
     ),
     Intended(
