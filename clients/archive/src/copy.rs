@@ -195,9 +195,9 @@ mod tests {
         digest: &'static str,
     ) {
         for key in keys {
+            let rows = vec![v1::BackupRow { key: vec![key].into(), ..Default::default() }];
             let mut part = latest::BackupPart::default();
-            part.rows = vec![v1::BackupRow { key: vec![key].into(), ..Default::default() }];
-            (part.crc, part.digest) = (checksum(&part.rows), digest.into());
+            (part.crc, part.digest, part.rows) = (checksum(&rows), digest.into(), rows);
             writer.add(part).await.unwrap();
         }
     }
