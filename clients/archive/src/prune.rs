@@ -59,6 +59,8 @@ pub async fn prune(target: &Target, created: &CreatedBackup, keep: NonZeroUsize)
         Ok(found) => found,
         Err(error) => return PruneReport { errors: vec![error], ..report },
     };
+    let times =
+        BTreeMap::from_iter(expired.iter().map(|it| (it.name.clone(), it.manifest.time_ms)));
     for backup in expired {
         let (set, time_ms) = (backup.manifest.own_set().backup_id, backup.manifest.time_ms);
         let is_complete = backup.progress == Progress::Complete;
@@ -80,8 +82,9 @@ pub async fn prune(target: &Target, created: &CreatedBackup, keep: NonZeroUsize)
             }
         }
     }
-    report.deleted.sort();
-    report.needed.sort();
+    // Names have only whole seconds.
+    report.deleted.sort_by_key(|name| times[name]);
+    report.needed.sort_by_key(|name| times[name]);
     report
 }
 

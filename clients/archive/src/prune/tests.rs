@@ -221,3 +221,17 @@ async fn an_incremental_backup_finds_a_renamed_base_and_misses_a_deleted_one() {
         assert!(error.to_string().contains(&file::path(&full.name, 0, 0)), "{error}");
     }
 }
+
+#[tokio::test]
+async fn backups_of_the_same_second_are_reported_oldest_first() {
+    let (_dir, target) = target();
+    let mut names = Vec::new();
+    for (time_ms, id) in [(1_001, "ff"), (1_002, "11")] {
+        let header =
+            BeginBackupResponse { cluster_id: "ours".to_owned(), time_ms, ..Default::default() };
+        let (manifest, bytes) = Manifest::new(id.repeat(16), &header, Vec::new()).seal();
+        target.put(&manifest::path(&manifest.original_name()), bytes.into()).await.unwrap();
+        names.push(manifest.original_name());
+    }
+    assert_eq!(prune(&target, &store(&target, "ours", 2).await, keep(1)).await.deleted, names);
+}

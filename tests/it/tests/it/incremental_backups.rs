@@ -230,7 +230,6 @@ async fn a_set_in_s3_is_deleted_as_a_whole_after_the_next_full_backup() {
         names.push(created["backup"].as_str().unwrap().to_owned());
     }
     let full = command("create", &["--incremental", "--full-every", "1ms", "--keep", "1"]).await;
-    names.sort();
     assert_eq!((&full["incremental"], &full["deleted"]), (&json!(false), &json!(names)));
     assert_eq!(command("list", &[]).await.as_array().unwrap().len(), 1);
 }
