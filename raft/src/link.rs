@@ -12,7 +12,7 @@ mod network;
 mod pacing;
 mod peers;
 mod quorum_probe;
-pub(crate) mod ranges;
+mod ranges;
 mod recipient;
 mod server;
 mod snapshot;

@@ -199,15 +199,15 @@ proptest! {
 fn planned_commands(shard: &Shard) -> Vec<Command> {
     let catalog = &shard.catalog;
     let mut moves = BTreeMap::new();
-    for one in plan::plan_rebalance(catalog, &[].into()) {
+    for one in plan::plan_rebalance(catalog) {
         moves.insert(one.shard, one);
     }
     for node in catalog.nodes().filter(|node| node.state == NodeState::Draining) {
-        for one in plan::plan_drain(catalog, node.spec.node, &[].into()).moves {
+        for one in plan::plan_drain(catalog, node.spec.node).moves {
             moves.insert(one.shard, one);
         }
     }
-    for one in plan::plan_repair(catalog, &[].into()) {
+    for one in plan::plan_repair(catalog) {
         moves.insert(one.shard, one);
     }
     moves.into_values().map(plan::Move::command).collect()
