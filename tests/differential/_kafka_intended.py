@@ -1,19 +1,17 @@
 """The intended differences between Kafka's and Kontiki's responses."""
 
-from _kafka_conditions import (
-    ABSENT,
-    DAY_MS,
-    Intended,
-    always,
-    has_records_from,
-    is_internal,
-    is_server_time,
-    names_problem,
-    only_kafka,
-    only_kontiki,
-    values,
-)
+import re
+import time
+from collections.abc import Callable
+from typing import NamedTuple
 
+from _kafka_wire import CONTROL
+
+# Stands for an item that only the other server's list has.
+ABSENT = "absent"
+# The timestamp of produced records. It is earlier than any that a server assigns.
+NOW_MS = int(time.time() - 60) * 1_000
+DAY_MS = 86_400_000
 # Each server issues its own ids. The values name the kind of id.
 ISSUED = {"TopicId": "TopicId", "ProducerId": "ProducerId", "ClusterId": "ClusterId"}
 ISSUED |= {"MemberId": "MemberId", "Leader": "MemberId"}
@@ -48,6 +46,60 @@ MISSING_FEATURES = {
     )
 }
 
+
+class Intended(NamedTuple):
+    """A reason, a pattern for the end of a field's path, and a further condition."""
+
+    reason: str
+    path: str
+    condition: Callable
+    # Whether the servers then have different states, which ends the scenario.
+    diverges: bool = False
+
+    def matches(self, difference):
+        found = re.search(rf"\b({self.path})$", difference.path)
+        return found and self.condition(difference)
+
+
+def always(_difference):
+    return True
+
+
+def values(*pairs):
+    return lambda d: (d.kafka, d.kontiki) in pairs
+
+
+def is_server_time(timestamp):
+    return NOW_MS + 1_000 < timestamp < NOW_MS + DAY_MS
+
+
+def only_kafka(d):
+    """Returns the item if only Kafka's list has it."""
+    return d.kafka if d.kontiki == ABSENT else {}
+
+
+def only_kontiki(d):
+    return d.kontiki if d.kafka == ABSENT else {}
+
+
+def has_records_from(d, offset):
+    """Whether the first fetched batch from this offset on is not a marker."""
+    later = [it for it in d.field("Records") if it["BaseOffset"] >= offset]
+    return later and not later[0]["Attributes"] & CONTROL
+
+
+def names_problem(d):
+    """Whether Kontiki reports an error here, or for each topic of the response."""
+    topics = d.field("Responses", 1) or d.field("Topics", 1) or []
+    items = [it for topic in topics for it in topic.get("Partitions") or [topic]]
+    return d.kontiki or items and all(it.get("ErrorCode") for it in items)
+
+
+def is_internal(topic):
+    name = topic.get("Name") or topic.get("Topic") or topic.get("ResourceName")
+    return name in ("__consumer_offsets", "__transaction_state")
+
+
 # Values that depend on the server, its clock or its history.
 OWN_VALUES = [
     Intended(
@@ -79,31 +131,6 @@ OWN_VALUES = [
         "Kafka raises the epoch twice when it fences an open transaction",
         "ProducerEpoch",
         lambda d: d.kafka > d.kontiki >= 0 and d.scenario == "transactions",
-    ),
-    Intended(
-        "Kafka ends a response with a segment, and starts one after a record of 1970",
-        "Partitions.Records",
-        lambda d: (
-            only_kontiki(d)
-            and (batches := d.field("Records"))
-            and any(0 <= it["MaxTimestamp"] < DAY_MS for it in batches)
-            and d.kontiki["BaseOffset"] > batches[-1]["BaseOffset"]
-        ),
-    ),
-    Intended(
-        "A number is described as it was given. Kafka adds a decimal place",
-        "Configs.Value",
-        lambda d: d.kafka == f"{d.kontiki}.0",
-    ),
-    Intended(
-        "Kafka has its default retention in hours, which it omits as a synonym",
-        "Synonyms",
-        lambda d: only_kontiki(d).get("Name") == "log.retention.ms",
-    ),
-    Intended(
-        "Kafka's list of aborted transactions is null if it has read no records",
-        "AbortedTransactions",
-        lambda d: (d.kafka, d.kontiki) == (None, []) and not d.field("Records"),
     ),
     Intended(
         "Nodes with few groups ask for faster heartbeats, to rebalance sooner",
@@ -239,15 +266,6 @@ ACCEPTED = [
         lambda d: d.kafka == 35 and d.partition()["Timestamp"] < -2,
     ),
     Intended(
-        "No client is a replica, so one with a replica id keeps its isolation level",
-        r"ListOffsets.*\.(Offset|Timestamp|LeaderEpoch)",
-        lambda d: (
-            d.scenario == "transactions"
-            and (d.request["ReplicaId"], d.request.get("IsolationLevel")) == (0, 1)
-            and d.kontiki < d.kafka
-        ),
-    ),
-    Intended(
         "A heartbeat that joins may omit its timeout, subscription and partitions",
         "ConsumerGroupHeartbeat.ErrorCode",
         lambda d: (
@@ -305,14 +323,6 @@ REFUSED = [
         lambda d: d.kafka == -1 and names_problem(d),
     ),
     Intended(
-        "Kafka fails as a whole on a topic without name and id; Kontiki reports it",
-        r"Metadata\.(Brokers|ClusterId|ControllerId|Topics)",
-        lambda d: (
-            {it["ErrorCode"] for it in d.field("Topics")} == {-1}
-            and 100 in [it["ErrorCode"] for it in d.field("Topics", 1)]
-        ),
-    ),
-    Intended(
         "These fields of a failed item have no meaning",
         "LogStartOffset|AbortedTransactions|DescribeQuorum.Topics.Partitions.LeaderId",
         lambda d: d.field("ErrorCode"),
@@ -361,9 +371,9 @@ REFUSED = [
         lambda d: d.kontiki == 25 and "not a consumer group" in d.field("ErrorMessage"),
     ),
     Intended(
-        "The committer and the size of metadata are checked before the producer",
+        "The committer is checked before the producer",
         "TxnOffsetCommit.Topics.Partitions.ErrorCode",
-        values((47, 25), (49, 25), (49, 12)),
+        values((47, 25), (49, 25)),
     ),
     Intended(
         "Assignments are checked before the topic, and counts before configs",
@@ -522,19 +532,6 @@ DESIGN = [
             and d.field("TransactionState") != "Ongoing"
             or only_kafka(d)
             and d.request.get("DurationFilter", -1) >= 0
-        ),
-    ),
-    Intended(
-        "Adding an empty list of partitions begins no transaction",
-        "TransactionState|TransactionStartTimeMs",
-        lambda d: (
-            (d.field("TransactionState"), d.field("TransactionState", 1))
-            == ("Ongoing", "Empty")
-            and d.field("Topics") == []
-            and any(
-                it.startswith("AddPartitionsToTxn") and "'Partitions': []" in it
-                for it in d.history
-            )
         ),
     ),
     Intended(
