@@ -246,6 +246,40 @@ pub struct ReadPayloadResponse {
     #[prost(bool, tag = "5")]
     pub is_unreadable: bool,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InspectReplicaRequest {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub shard: u32,
+    /// The batch rows to read; absent for none.
+    #[prost(message, optional, tag = "3")]
+    pub range: ::core::option::Option<KeyRange>,
+}
+/// All zeros if the node has no replica of the shard.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InspectReplicaResponse {
+    #[prost(uint64, tag = "1")]
+    pub replica: u64,
+    #[prost(bool, tag = "2")]
+    pub is_incomplete: bool,
+    /// Whether it is a voter, and incomplete only because it lacks batch rows in known key ranges.
+    #[prost(bool, tag = "3")]
+    pub can_fill_gaps: bool,
+    /// The last entry of its log.
+    #[prost(uint64, tag = "4")]
+    pub last_term: u64,
+    #[prost(uint64, tag = "5")]
+    pub last_index: u64,
+    /// The index and time of the last applied entry.
+    #[prost(uint64, tag = "6")]
+    pub applied_index: u64,
+    #[prost(int64, tag = "7")]
+    pub time_ms: i64,
+    /// The first rows of the range; empty at its end. A damaged payload is absent.
+    #[prost(message, repeated, tag = "8")]
+    pub rows: ::prost::alloc::vec::Vec<snapshot_part::Row>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyRequest {
     #[prost(uint32, tag = "1")]
@@ -1375,6 +1409,32 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Raft", "ReadPayload"));
             self.inner.unary(req, path, codec).await
         }
+        /// Reports the state of a replica, and reads its record batches, for a caller that has lost rows
+        /// and finds no leader. From feature level 9 on.
+        pub async fn inspect_replica(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InspectReplicaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::InspectReplicaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Raft/InspectReplica",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Raft", "InspectReplica"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1422,6 +1482,15 @@ pub mod raft_server {
             request: tonic::Request<super::ReadPayloadRequest>,
         ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ReadPayloadResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Reports the state of a replica, and reads its record batches, for a caller that has lost rows
+        /// and finds no leader. From feature level 9 on.
+        fn inspect_replica(
+            &self,
+            request: tonic::Request<super::InspectReplicaRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::InspectReplicaResponse>,
             tonic::Status,
         >> + std::marker::Send;
     }
@@ -1667,6 +1736,51 @@ pub mod raft_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReadPayloadSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.node.v1.Raft/InspectReplica" => {
+                    #[allow(non_camel_case_types)]
+                    struct InspectReplicaSvc<T: Raft>(pub Arc<T>);
+                    impl<
+                        T: Raft,
+                    > tonic::server::UnaryService<super::InspectReplicaRequest>
+                    for InspectReplicaSvc<T> {
+                        type Response = super::InspectReplicaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InspectReplicaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::inspect_replica(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InspectReplicaSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

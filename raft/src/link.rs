@@ -12,7 +12,7 @@ mod network;
 mod pacing;
 mod peers;
 mod quorum_probe;
-mod ranges;
+pub(crate) mod ranges;
 mod recipient;
 mod server;
 mod snapshot;

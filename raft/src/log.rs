@@ -127,6 +127,11 @@ impl ShardLog {
         self.lock().vote
     }
 
+    /// Returns the id of the last entry, which may have been purged.
+    pub(crate) fn last_id(&self) -> Option<LogId> {
+        self.lock().last
+    }
+
     /// Records that the entries up to `index` are durable on this node.
     pub(crate) fn set_flushed(&self, index: u64) {
         self.flushed.send_if_modified(|flushed| {

@@ -6,6 +6,8 @@ use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 
+use crate::salvage::GapHandler;
+
 /// The log index, term, and time of a command. Identical on every replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
@@ -54,4 +56,10 @@ pub trait Machine: Send + Sync + 'static {
 pub trait MachineFactory: Send + Sync {
     /// Creates a shard's state machine, which is empty until it is reloaded.
     fn create(&self, shard: ShardId) -> Box<dyn Machine>;
+
+    /// Returns the rules for rows that a salvage has lost. Without them, only a leader can complete
+    /// a salvaged replica.
+    fn gap_handler(&self) -> Option<&dyn GapHandler> {
+        None
+    }
 }

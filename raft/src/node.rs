@@ -89,7 +89,7 @@ pub(crate) struct NodeInner {
     pub(crate) metrics: Metrics,
     pub(crate) budget: Arc<TailBudget>,
     pub(crate) clocks: Arc<Clocks>,
-    machines: Arc<dyn MachineFactory>,
+    pub(crate) machines: Arc<dyn MachineFactory>,
     pub(crate) foreign_callers: ForeignCallers,
     pub(crate) supervisor: Supervisor,
     probe: Arc<dyn Probe>,
@@ -299,6 +299,7 @@ impl RaftNode {
         inner.supervisor.spawn(disk::run(Arc::downgrade(&self.0)));
         inner.supervisor.spawn(damage::run(inner.damage.clone(), Arc::downgrade(&self.0)));
         inner.supervisor.spawn(crate::scrub::run(Arc::downgrade(&self.0)));
+        inner.supervisor.spawn(crate::salvage::completion::run(Arc::downgrade(&self.0)));
         Ok(())
     }
 

@@ -5,6 +5,9 @@
 //! Until that copy begins, a row lists the gaps, so that `kontiki recover` can use the other rows.
 //!
 //! The only replica of a shard has no source for its gaps, so their batches become lost batches.
+//! A shard without a replica that can lead is handled by `completion`.
+
+pub(crate) mod completion;
 
 use std::collections::BTreeMap;
 
@@ -31,9 +34,49 @@ pub struct Salvaged<'a> {
     pub gaps: &'a [Gap],
 }
 
-/// Replaces the batch rows in the gaps of a state with rows of lost batches. The arguments are the
-/// damaged store, the new store, the state, its gaps, and its time in milliseconds.
-pub type FillGaps = fn(&dyn View, &dyn Engine, Space, &[KeyRange], i64) -> Result<(), Error>;
+/// The state machine's rules for the gaps of a state, which is given by its store and space.
+pub trait GapHandler: Send + Sync {
+    /// Whether the gaps can have held only batch rows. The other methods require that.
+    fn can_fill(&self, space: Space, gaps: &[KeyRange]) -> bool;
+
+    /// Copies the rows in the gaps that point reads can reach in the damaged store `source`.
+    ///
+    /// # Errors
+    /// Storage errors.
+    fn keep_readable(
+        &self,
+        source: &dyn View,
+        engine: &dyn Engine,
+        space: Space,
+        gaps: &[KeyRange],
+    ) -> Result<(), Error>;
+
+    /// Whether the state lacks this batch row of another replica, which is `lag_ms` behind it.
+    ///
+    /// # Errors
+    /// Storage errors, or the row may be outdated in a way that the state cannot tolerate.
+    fn is_missing(
+        &self,
+        view: &dyn View,
+        space: Space,
+        row: &Row,
+        lag_ms: i64,
+    ) -> Result<bool, Error>;
+
+    /// Stores rows of lost batches, with payloads of length 0, for those that are still missing.
+    /// `now_ms` is the time of the last applied command.
+    ///
+    /// # Errors
+    /// Storage errors, or a missing batch may not be older than `lost_before_ms`.
+    fn fill(
+        &self,
+        engine: &dyn Engine,
+        space: Space,
+        gaps: &[KeyRange],
+        now_ms: i64,
+        lost_before_ms: i64,
+    ) -> Result<(), Error>;
+}
 
 /// Whether this node has a data replica that could run again after a salvage.
 #[must_use]
@@ -68,8 +111,8 @@ impl Salvaged<'_> {
     ///
     /// # Errors
     /// Storage errors, or rows are lost that nothing can replace: the node's identity, a vote, an
-    /// unapplied entry, the state of the catalog, or rows for which `fill_gaps` fails.
-    pub fn prepare_node(self, fill_gaps: FillGaps) -> Result<(), Error> {
+    /// unapplied entry, the state of the catalog, or rows that `handler` cannot fill in.
+    pub fn prepare_node(self, handler: &dyn GapHandler) -> Result<(), Error> {
         self.require(Family::State, [key::identity(), key::promise()])?;
         self.require_range(Family::State, &key::replicas())?;
         self.keep_payload_owners()?;
@@ -81,9 +124,9 @@ impl Salvaged<'_> {
                 continue;
             }
             if is_only_replica(shard, replica, &applied) {
-                self.prepare_reading(shard, fill_gaps)?;
+                self.prepare_reading(shard, handler)?;
                 // A later replica must copy this state: the log would give it another one.
-                self.purge_applied(shard, &applied)?;
+                self.engine.write(purge_applied(shard, &applied))?;
                 // A new scrub finds the lost batches for the health report.
                 let mut rows = WriteBatch::new();
                 rows.delete(Family::State, key::scrub());
@@ -97,6 +140,10 @@ impl Salvaged<'_> {
             }
             let mut rows = WriteBatch::new();
             if let Some(gaps) = self.state_gaps(space)? {
+                // The other replicas may lack these rows too.
+                if handler.can_fill(space, &gaps) {
+                    handler.keep_readable(self.source, self.engine, space, &gaps)?;
+                }
                 rows.put(Family::State, key::gaps(space), encode_gaps(&gaps));
             }
             let marked = with_mark(codec::encode_applied(&applied));
@@ -113,16 +160,21 @@ impl Salvaged<'_> {
     ///
     /// # Errors
     /// Storage errors, or the replica's position is lost, or a range copy has changed its state.
-    pub fn prepare_reading(self, shard: ShardId, fill_gaps: FillGaps) -> Result<(), Error> {
+    pub fn prepare_reading(self, shard: ShardId, handler: &dyn GapHandler) -> Result<(), Error> {
         let space = self.require_position(shard)?;
         let reason = "it is incomplete, because it was being copied from its leader";
         let copying = || Error::corrupt(format!("the replica of shard {shard}"), reason);
         let gaps = self.state_gaps(space)?.ok_or_else(copying)?;
+        if !handler.can_fill(space, &gaps) {
+            let reason = "rows other than record batches are unreadable";
+            return Err(Error::corrupt(format!("the state of shard {shard}"), reason));
+        }
         let mut rows = WriteBatch::new();
         let applied = read_applied(self.engine, space)?;
         rows.put(Family::State, key::applied(space), codec::encode_applied(&applied));
         self.engine.write(rows)?;
-        fill_gaps(self.source, self.engine, space, &gaps, applied.time_ms)
+        handler.keep_readable(self.source, self.engine, space, &gaps)?;
+        handler.fill(self.engine, space, &gaps, applied.time_ms, i64::MAX)
     }
 
     fn overlaps(self, family: Family, range: &KeyRange) -> bool {
@@ -172,17 +224,9 @@ impl Salvaged<'_> {
         let purged = purged.map_err(|error| Error::corrupt("a purged row", error.to_string()))?;
         let entries = key::raft_entries(shard, purged.map_or(0, |id| id.index + 1), next);
         if self.overlaps(Family::Log, &entries) {
-            self.purge_applied(shard, applied)?;
+            self.engine.write(purge_applied(shard, applied))?;
         }
         Ok(())
-    }
-
-    fn purge_applied(self, shard: ShardId, applied: &AppliedState) -> Result<(), Error> {
-        let Some(last) = applied.log_id else { return Ok(()) };
-        let mut rows = WriteBatch::new();
-        rows.put(Family::Log, key::raft_purged(shard), codec::encode_log_id(&last));
-        rows.delete_range(Family::Log, key::raft_entries(shard, 0, last.index + 1));
-        self.engine.write(rows).map(drop)
     }
 
     /// Returns all gaps of a state, or `None` if a range copy has begun to change it.
@@ -204,7 +248,7 @@ impl Salvaged<'_> {
     /// Copies the batch rows in gaps that point reads can reach, so that their payloads stay.
     fn keep_payload_owners(self) -> Result<(), Error> {
         let references = KeyRange::new(accounting_rows().start, key::segments_live().start);
-        self.for_each_page(references, |page| {
+        for_each_page(self.engine, references, |page| {
             for (_, owner) in page.into_iter().filter(|it| self.is_in_gap(Family::State, &it.1)) {
                 match self.require(Family::State, [owner]) {
                     Err(Error::Corrupt { .. }) => {}
@@ -222,7 +266,7 @@ impl Salvaged<'_> {
         self.engine.write(rows)?;
         let accounting = Accounting::open(self.engine)?;
         let shards = KeyRange::new(Bytes::new(), key::shard_state(ShardId::NODE).start);
-        self.for_each_page(shards, |page| {
+        for_each_page(self.engine, shards, |page| {
             let mut batches: BTreeMap<Space, WriteBatch> = BTreeMap::new();
             for (row_key, value) in page {
                 let location = stored_payload(&row_key, &value)?;
@@ -236,18 +280,28 @@ impl Salvaged<'_> {
             Ok(())
         })
     }
+}
 
-    fn for_each_page(
-        self,
-        mut range: KeyRange,
-        mut visit: impl FnMut(Vec<Row>) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        loop {
-            let page = self.engine.scan(Family::State, range.clone(), Order::Forward, PAGE)?;
-            let Some((last, _)) = page.last() else { return Ok(()) };
-            range = range.after(last);
-            visit(page)?;
-        }
+/// Returns the changes that purge the applied entries of a log that is not open.
+pub(crate) fn purge_applied(shard: ShardId, applied: &AppliedState) -> WriteBatch {
+    let mut rows = WriteBatch::new();
+    if let Some(last) = applied.log_id {
+        rows.put(Family::Log, key::raft_purged(shard), codec::encode_log_id(&last));
+        rows.delete_range(Family::Log, key::raft_entries(shard, 0, last.index + 1));
+    }
+    rows
+}
+
+fn for_each_page(
+    view: &dyn View,
+    mut range: KeyRange,
+    mut visit: impl FnMut(Vec<Row>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    loop {
+        let page = view.scan(Family::State, range.clone(), Order::Forward, PAGE)?;
+        let Some((last, _)) = page.last() else { return Ok(()) };
+        range = range.after(last);
+        visit(page)?;
     }
 }
 

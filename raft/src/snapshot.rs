@@ -180,6 +180,11 @@ impl Staging {
         }
     }
 
+    /// Whether a snapshot of the shard is being received, or awaits installation.
+    pub(crate) fn is_receiving(&self, shard: ShardId) -> bool {
+        self.reserved.lock().expect("nothing panics under this lock").contains(&shard)
+    }
+
     fn reserve(&self, shard: ShardId) -> Option<Reservation> {
         let is_free = self.reserved.lock().expect("nothing panics under this lock").insert(shard);
         is_free.then(|| Reservation { shard, all: Arc::clone(&self.reserved) })

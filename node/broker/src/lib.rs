@@ -53,8 +53,8 @@ pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, inspection, requests};
 pub use kontiki_schemas as schemas;
 pub use kontiki_shards::{
-    Backoff, Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error, memory,
-    options, trace, validation,
+    Backoff, BatchGaps, Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error,
+    memory, options, trace, validation,
 };
 pub use kontiki_state::accounting;
 pub use kontiki_state::catalog::{

@@ -69,6 +69,7 @@ mod replica_order;
 mod requests;
 mod routes;
 mod row_cleanup;
+mod salvage;
 mod schemas;
 mod sqs_amqp;
 mod stale_catalog;

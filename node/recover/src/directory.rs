@@ -10,8 +10,8 @@ use bytes::Bytes;
 use kontiki_cluster::Identity;
 use kontiki_encryption::{Key, KeyFile, directory};
 use kontiki_raft::salvage::Salvaged;
+use kontiki_shards::BatchGaps;
 use kontiki_state::partition::transaction::STAGED;
-use kontiki_state::salvage::fill_gaps;
 use kontiki_storage::accounting::current_space;
 use kontiki_storage::files::SegmentReader;
 use kontiki_storage::id::{Offset, ReplicaId, ShardId};
@@ -180,7 +180,7 @@ impl DataDirectory {
         let Salvage { source, engine: store, gaps } =
             self.salvage.get_or_init(run).as_ref().map_err(Clone::clone)?;
         let (source, engine) = (source.engine.as_ref(), store.as_ref());
-        Salvaged { source, engine, gaps }.prepare_reading(shard, fill_gaps)?;
+        Salvaged { source, engine, gaps }.prepare_reading(shard, &BatchGaps)?;
         Ok(Arc::clone(store) as Arc<dyn Engine>)
     }
 

@@ -6,6 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_raft::salvage::GapHandler;
 use kontiki_raft::{Machine, MachineFactory, Shard, Stamp};
 use kontiki_state::Effect;
 use kontiki_state::catalog::{self, FeatureLevel, Routes, RoutingChange};
@@ -17,6 +18,7 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 
 use crate::catalog::CatalogCopy;
+use crate::gaps::BatchGaps;
 use crate::hub::ChangeHub;
 
 /// Observes changes of queues and exchanges as this node's replicas apply them. Implementations
@@ -77,6 +79,10 @@ impl MachineFactory for Machines {
                 changed_consumers: Vec::new(),
             })
         }
+    }
+
+    fn gap_handler(&self) -> Option<&dyn GapHandler> {
+        Some(&BatchGaps)
     }
 }
 

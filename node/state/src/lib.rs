@@ -17,7 +17,7 @@
 //! * `apply`, `overlay`, `merged`: applying one command, and reading its unwritten changes
 //! * [`settings`], `queue_settings`: topic and queue settings; `level`: feature levels
 //! * [`restore`], [`era`]: restoring a backup, and keeping ids unique across restores
-//! * [`salvage`]: replacing unreadable batch rows, for `kontiki recover`
+//! * [`salvage`]: replacing unreadable batch rows
 //! * [`filter`]: the source text of content filters and patterns
 //! * [`rejection`]: committed rejections with stable codes
 //! * [`codec`]: the binary encoding of commands, replies and rows

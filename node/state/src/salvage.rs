@@ -2,12 +2,12 @@
 //! any lost batch.
 //!
 //! The boundaries of the lost batches are unknown, so each run of missing offsets gets one row.
-//! The result differs from the other replicas, so a node may use this only if there are none.
+//! The result differs from the other replicas, so they must copy it, if there are any.
 
 use std::ops::Range;
 
 use bytes::Bytes;
-use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
+use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId, SegmentId};
 use kontiki_storage::key::index::IndexKeys;
 use kontiki_storage::key::{self, Space};
@@ -15,43 +15,135 @@ use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::{BatchRow, RowProducer, Sizes};
 use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
 
-use crate::partition::erasure::Deletions;
+use crate::partition::erasure::{Deletions, partly_settled};
 use crate::partition::events::read::EventIndex;
 use crate::partition::read::{self, Batch};
 use crate::partition::transaction::{STAGED, marker};
-use crate::partition::{PartitionState, Phase, ProducerEpoch, decode_batch};
+use crate::partition::{CompactionState, PartitionState, Phase, ProducerEpoch, decode_batch};
 use crate::queue;
 use crate::transaction_id::{Decision, ProducerIdentity};
 
-/// The maximum number of consecutive missing offsets that are examined one by one.
+/// The maximum number of offsets in a lost batch, and of consecutive point reads without a result.
 const RUN_MAX: u32 = 1 << 20;
 
 const PAGE: ScanLimit = ScanLimit { rows: 1_024, bytes: 1 << 20 };
 
-/// Fills the `gaps` of a shard's state in `engine`. `source` is the damaged store, in which point
-/// reads may still reach some of the rows. `now_ms` is the time of the last applied command.
+/// Whether the `gaps` of a shard's state can have held only the batches of partitions.
+#[must_use]
+pub fn can_fill(space: Space, gaps: &[KeyRange]) -> bool {
+    let first = key::batch(space, STAGED, Offset(u64::MAX));
+    gaps.iter().all(|gap| gap.start >= first && gap.end <= key::payload_owners(space).end)
+}
+
+/// Copies the rows in `gaps` that are in other files of the store `source` than the damaged one.
 ///
 /// # Errors
-/// Storage errors, or a gap may have held other rows than the batches of partitions.
-pub fn fill_gaps(
+/// Storage errors.
+pub fn keep_readable(
     source: &dyn View,
     engine: &dyn Engine,
     space: Space,
     gaps: &[KeyRange],
-    now_ms: i64,
 ) -> Result<(), Error> {
-    let first = key::batch(space, STAGED, Offset(u64::MAX));
-    if gaps.iter().any(|gap| gap.start < first || gap.end > key::payload_owners(space).end) {
-        let reason = "rows other than record batches are unreadable";
-        return Err(Error::corrupt(format!("the state of shard {}", space.shard), reason));
-    }
-    for (id, state) in read::partitions(engine, space, None, usize::MAX)? {
-        let rows = key::batches(space, id, Offset(0), Offset(u64::MAX));
-        if gaps.iter().any(|gap| gap.overlaps(&rows)) {
-            Partition { engine, space, id, state, gaps, now_ms }.fill(source)?;
+    for partition in affected(engine, space, gaps, 0)? {
+        for run in partition.survey()?.runs {
+            partition.copy_readable(source, run.offsets)?;
         }
     }
     Ok(())
+}
+
+/// Whether the state lacks a batch row of another replica, which is `lag_ms` behind it. That
+/// replica may still have batches that this one has deleted, and may have newer ones.
+///
+/// # Errors
+/// Storage errors, or the row may have records that must not reappear.
+pub fn is_missing(view: &dyn View, space: Space, row: &Row, lag_ms: i64) -> Result<bool, Error> {
+    let batch = decode_batch(space.shard, row)?;
+    let Some(id) = key::partition_of(&row.0) else { return Ok(false) };
+    let Some(state) = read::partition(view, space, id)?.filter(is_readable) else {
+        return Ok(false);
+    };
+    let (from, to) = (batch.base_offset, batch.next_offset());
+    let previous = read::batch_before(view, space, id, batch.last_offset())?;
+    let is_present = previous.is_some_and(|it| it.next_offset() > from);
+    if is_present || from < state.first_base_offset || to > state.log_end_offset {
+        return Ok(false);
+    }
+    if state.kind.is_queue() {
+        let settled = count_settled(view, space, id, from.0..to.0)?;
+        return Ok(settled.is_some_and(|count| u64::from(count) < to.0 - from.0));
+    }
+    let is_compacted = state.compaction.as_ref().is_some_and(|it| from < it.compacted_to);
+    let count = u64::from(batch.row.record_count);
+    let is_usable = if !state.settings.event_store {
+        // Older records are harmless while the tombstones and abort markers for them remain.
+        !is_compacted || lag_ms <= state.settings.delete_retention_ms
+    } else if is_compacted || count < to.0 - from.0 {
+        let index = EventIndex { view, keys: IndexKeys { space, partition: id } };
+        match index.events_of(&batch)?.len() as u64 {
+            0 => return Ok(false),
+            events => events == count,
+        }
+    } else {
+        true
+    };
+    let reason = || format!("the only copy of offset {from} of partition {id} may be outdated");
+    is_usable.then_some(true).ok_or_else(|| Error::corrupt_row(space.shard, "batch", reason()))
+}
+
+/// Stores rows of lost batches for the offsets that are missing in `gaps`. `now_ms` is the time of
+/// the last applied command.
+///
+/// # Errors
+/// Storage errors, or a missing batch may not be older than `lost_before_ms`.
+pub fn fill(
+    engine: &dyn Engine,
+    space: Space,
+    gaps: &[KeyRange],
+    now_ms: i64,
+    lost_before_ms: i64,
+) -> Result<(), Error> {
+    let mut partitions = affected(engine, space, gaps, now_ms)?.into_iter();
+    partitions.try_for_each(|partition| Partition { lost_before_ms, ..partition }.fill())
+}
+
+/// Returns the partitions whose batch rows overlap with a gap.
+fn affected<'a>(
+    engine: &'a dyn Engine,
+    space: Space,
+    gaps: &'a [KeyRange],
+    now_ms: i64,
+) -> Result<Vec<Partition<'a>>, Error> {
+    let all = read::partitions(engine, space, None, usize::MAX)?.into_iter();
+    let affected = all.filter(|(id, _)| {
+        let rows = key::batches(space, *id, Offset(0), Offset(u64::MAX));
+        gaps.iter().any(|gap| gap.overlaps(&rows))
+    });
+    let lost_before_ms = i64::MAX;
+    let partition =
+        |(id, state)| Partition { engine, space, id, state, gaps, now_ms, lost_before_ms };
+    Ok(affected.map(partition).collect())
+}
+
+fn is_readable(state: &PartitionState) -> bool {
+    matches!(state.phase, Phase::Live | Phase::Draining { .. })
+}
+
+/// Returns the number of settled messages among `offsets`; `None` if the queue does not exist.
+fn count_settled(
+    view: &dyn View,
+    space: Space,
+    id: PartitionId,
+    offsets: Range<u64>,
+) -> Result<Option<u32>, Error> {
+    let Some(state) = queue::read::queue(view, space, id)? else { return Ok(None) };
+    let mut settled = 0;
+    for offset in offsets.map(Offset) {
+        let message = queue::read::message_state(view, space, id, &state, offset)?;
+        settled += u32::from(message.is_none());
+    }
+    Ok(Some(settled))
 }
 
 /// Returns a location that no segment file has, and whose checksum no payload matches. It differs
@@ -68,6 +160,7 @@ struct Partition<'a> {
     state: PartitionState,
     gaps: &'a [KeyRange],
     now_ms: i64,
+    lost_before_ms: i64,
 }
 
 /// Consecutive offsets without a row.
@@ -76,6 +169,15 @@ struct Run {
     /// The running maximum timestamp and the append time of the next batch. With earlier times,
     /// retention could delete the lost records before they are due, and thus hide their loss.
     times: (i64, i64),
+}
+
+impl Run {
+    /// Returns parts of at most [`RUN_MAX`] offsets, which bounds the payload that skips each.
+    fn split(&self) -> impl Iterator<Item = Self> {
+        let part = |start: u64| start..self.offsets.end.min(start + u64::from(RUN_MAX));
+        let starts = self.offsets.clone().step_by(RUN_MAX as usize);
+        starts.map(move |start| Self { offsets: part(start), times: self.times })
+    }
 }
 
 /// The totals of a partition's stored batches, and the offsets that its gaps may have held.
@@ -88,23 +190,52 @@ struct Survey {
 }
 
 impl Partition<'_> {
-    fn fill(mut self, source: &dyn View) -> Result<(), Error> {
-        for run in self.survey()?.runs {
-            self.copy_readable(source, run.offsets)?;
-        }
+    fn fill(mut self) -> Result<(), Error> {
         let Survey { runs, bytes, .. } = self.survey()?;
-        if matches!(self.state.phase, Phase::Live | Phase::Draining { .. }) {
+        if is_readable(&self.state) {
             let offsets: u64 = runs.iter().map(|run| run.offsets.end - run.offsets.start).sum();
             let average = (self.state.bytes.max(bytes) - bytes) / offsets.max(1);
-            for run in &runs {
-                self.replace(run, u32::try_from(average).unwrap_or(u32::MAX))?;
+            for run in runs.iter().flat_map(Run::split) {
+                self.replace(&run, u32::try_from(average).unwrap_or(u32::MAX))?;
             }
+            self.reopen_erasures()?;
+        } else if !self.state.kind.is_queue() {
+            // The removal of a deleted topic's batches requires that they are consecutive.
+            for run in runs.iter().flat_map(Run::split) {
+                self.put_batch(&self.placeholder(&run, run.offsets.clone()))?;
+            }
+        }
+        // Another replica may have provided records that an earlier sweep had removed here.
+        if self.state.settings.cleanup_policy.compacts()
+            && let Some(it) = &mut self.state.compaction
+        {
+            **it = CompactionState { compacted_to: it.compacted_to, ..CompactionState::default() };
         }
         let Survey { first, batches, bytes, .. } = self.survey()?;
         self.state.first_base_offset = first.unwrap_or(self.state.log_end_offset);
         (self.state.batches, self.state.bytes) = (batches, bytes);
         self.state.bound_compaction();
         self.put(key::partition(self.space, self.id), self.state.encode())
+    }
+
+    /// Lets erasure visit the batches that another replica has provided before it erased them.
+    fn reopen_erasures(&self) -> Result<(), Error> {
+        let Self { engine, space, id, .. } = *self;
+        let mut from = Offset(0);
+        loop {
+            let page = partly_settled(engine, space, id, (from, Offset(u64::MAX)), PAGE.rows)?;
+            let Some((last, _)) = page.last() else { return Ok(()) };
+            from = Offset(last.0 + 1);
+            for (base_offset, deletions) in page.into_iter().filter(|it| it.1.oldest_ms.is_none()) {
+                let row = engine.get(Family::State, &key::batch(space, id, base_offset))?;
+                let erased = row.map(|row| BatchRow::decode(&row)).transpose()?.map(|it| it.erased);
+                if erased.is_some_and(|erased| erased < deletions.count) {
+                    let reopened = Deletions { oldest_ms: Some(0), ..deletions };
+                    let row = reopened.encode(read::level(engine, space)?);
+                    self.put(key::queue::settled(space, id, base_offset), row)?;
+                }
+            }
+        }
     }
 
     fn survey(&self) -> Result<Survey, Error> {
@@ -135,7 +266,6 @@ impl Partition<'_> {
         is_lost.then_some(Run { offsets: from.0..to.0, times })
     }
 
-    /// Copies the rows that are in other files than the damaged one.
     fn copy_readable(&self, source: &dyn View, offsets: Range<u64>) -> Result<(), Error> {
         let (mut offset, mut misses) = (offsets.start, 0);
         while offset < offsets.end && misses < RUN_MAX {
@@ -161,7 +291,7 @@ impl Partition<'_> {
             return self.replace_messages(run, size);
         }
         if self.state.settings.event_store {
-            let mut batch = self.placeholder(run, run.offsets.clone())?;
+            let mut batch = self.placeholder(run, run.offsets.clone());
             let keys = IndexKeys { space: self.space, partition: self.id };
             let events = EventIndex { view: self.engine, keys }.events_of(&batch)?.len();
             batch.row.record_count = u32::try_from(events).expect("at most one for each offset");
@@ -175,10 +305,10 @@ impl Partition<'_> {
         for range in aborted {
             let (at, id) = (range.marker_offset.0, range.producer);
             if next < at {
-                self.put_batch(&self.placeholder(run, next..at)?)?;
+                self.put_batch(&self.placeholder(run, next..at))?;
             }
             next = at + 1;
-            let mut batch = self.placeholder(run, at..next)?;
+            let mut batch = self.placeholder(run, at..next);
             let producer = ProducerIdentity { id, epoch: ProducerEpoch(0) };
             let (_, bytes) = marker::encode(producer, Decision::Abort, batch.row.append_time);
             (batch.row.payload, batch.row.max_timestamp) = (PayloadRef::Inline(bytes), -1);
@@ -186,19 +316,16 @@ impl Partition<'_> {
                 Some(RowProducer { id, epoch: 0, base_sequence: marker::SEQUENCE.0 });
             self.put_batch(&batch)?;
         }
-        if next < to.0 { self.put_batch(&self.placeholder(run, next..to.0)?) } else { Ok(()) }
+        if next < to.0 { self.put_batch(&self.placeholder(run, next..to.0)) } else { Ok(()) }
     }
 
     fn replace_messages(&self, run: &Run, size: u32) -> Result<(), Error> {
         let Self { engine, space, id, .. } = *self;
-        let Some(state) = queue::read::queue(engine, space, id)? else { return Ok(()) };
-        let mut batch = self.placeholder(run, run.offsets.clone())?;
+        let Some(settled) = count_settled(engine, space, id, run.offsets.clone())? else {
+            return Ok(());
+        };
+        let mut batch = self.placeholder(run, run.offsets.clone());
         batch.row.sizes = Sizes::new(&[size]);
-        let mut settled = 0;
-        for offset in run.offsets.clone().map(Offset) {
-            let message = queue::read::message_state(engine, space, id, &state, offset)?;
-            settled += u32::from(message.is_none());
-        }
         let (from, to) = (batch.base_offset, batch.next_offset());
         let mut rows = WriteBatch::new();
         rows.delete_range(Family::State, key::queue::settled_range(space, id, from, to));
@@ -214,12 +341,8 @@ impl Partition<'_> {
         self.put_batch(&batch)
     }
 
-    fn placeholder(&self, run: &Run, offsets: Range<u64>) -> Result<Batch, Error> {
-        let has_payload = self.state.kind.is_queue() || self.state.settings.event_store;
-        let limit = if has_payload { RUN_MAX } else { u32::MAX };
-        let count = u32::try_from(offsets.end - offsets.start).ok().filter(|it| *it <= limit);
-        let reason = || format!("more than {limit} consecutive offsets are unreadable");
-        let count = count.ok_or_else(|| Error::corrupt_row(self.space.shard, "batch", reason()))?;
+    fn placeholder(&self, run: &Run, offsets: Range<u64>) -> Batch {
+        let count = u32::try_from(offsets.end - offsets.start).expect("runs are split");
         let (timestamp, append_time) = run.times;
         let row = BatchRow {
             payload: PayloadRef::Stored(lost_location(self.id, offsets.start)),
@@ -233,10 +356,15 @@ impl Partition<'_> {
             sizes: Sizes::default(),
             erased: 0,
         };
-        Ok(Batch { base_offset: Offset(offsets.start), row })
+        Batch { base_offset: Offset(offsets.start), row }
     }
 
     fn put_batch(&self, batch: &Batch) -> Result<(), Error> {
+        if batch.row.append_time >= self.lost_before_ms && is_readable(&self.state) {
+            let (offset, id) = (batch.base_offset, self.id);
+            let reason = format!("offset {offset} of partition {id} may be in another node's log");
+            return Err(Error::corrupt_row(self.space.shard, "batch", reason));
+        }
         self.put(key::batch(self.space, self.id, batch.base_offset), batch.row.encode())
     }
 

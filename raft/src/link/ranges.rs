@@ -11,6 +11,7 @@
 
 mod missing;
 mod source;
+mod store;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -20,17 +21,18 @@ use kontiki_storage::engine::KeyRange;
 use kontiki_storage::range::Summary;
 
 pub(super) use self::source::serve;
+pub(crate) use self::store::{CopyError, change_rows, store_rows};
 pub(super) use self::target::receive;
 
 /// The error text with which an incomplete replica rejects entries. Leaders recognize it, and send
 /// a range copy.
 pub(super) const INCOMPLETE_ERROR: &str = "the replica is incomplete";
 
-fn encode_range(KeyRange { start, end }: KeyRange) -> wire::KeyRange {
+pub(crate) fn encode_range(KeyRange { start, end }: KeyRange) -> wire::KeyRange {
     wire::KeyRange { start, end }
 }
 
-fn decode_range(wire::KeyRange { start, end }: wire::KeyRange) -> KeyRange {
+pub(crate) fn decode_range(wire::KeyRange { start, end }: wire::KeyRange) -> KeyRange {
     KeyRange { start, end }
 }
 

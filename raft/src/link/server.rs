@@ -12,8 +12,8 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, FuturesOrdered, FuturesUnordered, StreamExt};
 use kontiki_proto::node::raft_server::Raft as RaftRpc;
 use kontiki_proto::node::{
-    Frame, FrameKind, Frames, Hello, RangeRequest, ReadPayloadRequest, ReadPayloadResponse,
-    SnapshotDone, SnapshotPart,
+    Frame, FrameKind, Frames, Hello, InspectReplicaRequest, InspectReplicaResponse, RangeRequest,
+    ReadPayloadRequest, ReadPayloadResponse, SnapshotDone, SnapshotPart,
 };
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use openraft::raft::{AppendEntriesResponse, StreamAppendError};
@@ -260,6 +260,18 @@ impl RaftRpc for RaftService {
         self.check_cluster(&request.get_ref().cluster_id)?;
         let read = kontiki_storage::blocking::run(|| self.node.read_for_repair(request.get_ref()));
         read.map(Response::new).map_err(|error| Status::internal(error.to_string()))
+    }
+
+    async fn inspect_replica(
+        &self,
+        request: Request<InspectReplicaRequest>,
+    ) -> Result<Response<InspectReplicaResponse>, Status> {
+        self.node.recipient_check().check(request.metadata())?;
+        let InspectReplicaRequest { cluster_id, shard, range } = request.into_inner();
+        self.check_cluster(&cluster_id)?;
+        let inspect = || self.node.inspect_replica(ShardId(shard), range.map(ranges::decode_range));
+        let report = kontiki_storage::blocking::run(inspect);
+        report.map(Response::new).map_err(|error| Status::unavailable(error.to_string()))
     }
 }
 

@@ -8,6 +8,7 @@ use kontiki_storage::memory::{Disk, MemoryEngine};
 use kontiki_storage::payload::PayloadLocation;
 
 use super::*;
+use crate::tests::cluster::{BatchMachine, row_key};
 use crate::types::{Membership, StoredMembership, log_id};
 
 const SHARD: ShardId = ShardId(1);
@@ -26,20 +27,18 @@ fn store(shard: ShardId, voters: &[u64]) -> Arc<MemoryEngine> {
     engine
 }
 
-/// Stores the gaps for [`filled`], in a row that these tests do not use otherwise.
-const RECORD_GAPS: FillGaps = |_, engine, _, gaps, _| {
-    let mut rows = WriteBatch::new();
-    rows.put(Family::State, key::promise(), encode_gaps(gaps));
-    engine.write(rows).map(drop)
-};
-
-fn prepare(engine: &MemoryEngine, family: Family, range: KeyRange) -> Result<(), Error> {
-    Salvaged { source: engine, engine, gaps: &[Gap { family, range }] }.prepare_node(RECORD_GAPS)
+fn handler() -> BatchMachine {
+    BatchMachine(Space::first(SHARD))
 }
 
-/// Returns the gaps that a salvage has asked to fill.
-fn filled(engine: &MemoryEngine) -> Option<Vec<KeyRange>> {
-    engine.get(Family::State, &key::promise()).unwrap().and_then(decode_gaps)
+fn prepare(engine: &MemoryEngine, family: Family, range: KeyRange) -> Result<(), Error> {
+    Salvaged { source: engine, engine, gaps: &[Gap { family, range }] }.prepare_node(&handler())
+}
+
+/// Returns the offsets that a salvage has filled in.
+fn filled(engine: &MemoryEngine) -> Vec<u64> {
+    let row = |offset: &u64| engine.get(Family::State, &row_key(Space::first(SHARD), *offset));
+    Vec::from_iter((0..20).filter(|offset| row(offset).unwrap().is_some()))
 }
 
 fn batches(shard: ShardId) -> KeyRange {
@@ -59,11 +58,11 @@ fn a_gap_in_the_state_makes_a_replica_incomplete_and_releases_its_payloads() {
     Accounting::open(engine.as_ref()).unwrap().write(engine.as_ref(), space, rows).unwrap();
 
     prepare(&engine, Family::State, batches(SHARD)).unwrap();
-    assert!(is_marked(&engine) && filled(&engine).is_none());
+    assert!(is_marked(&engine) && filled(&engine).is_empty());
     assert_eq!(Accounting::open(engine.as_ref()).unwrap().live_bytes(SegmentId(1)), 0);
     let later = Salvaged { source: engine.as_ref(), engine: engine.as_ref(), gaps: &[] };
-    later.prepare_reading(SHARD, RECORD_GAPS).unwrap();
-    assert_eq!(filled(&engine), Some(vec![batches(SHARD)]));
+    later.prepare_reading(SHARD, &handler()).unwrap();
+    assert_eq!(filled(&engine), Vec::from_iter(3..9));
 }
 
 #[test]
@@ -75,7 +74,7 @@ fn the_only_replica_fills_its_gaps_and_purges_its_log() {
     engine.write(rows).unwrap();
     prepare(&engine, Family::State, batches(SHARD)).unwrap();
     assert_eq!(engine.get(Family::State, &key::scrub()).unwrap(), None);
-    assert_eq!(filled(&engine), Some(vec![batches(SHARD)]));
+    assert_eq!(filled(&engine), Vec::from_iter(3..9));
     assert!(!is_marked(&engine));
     let purged = engine.get(Family::Log, &key::raft_purged(SHARD)).unwrap();
     assert_eq!(purged, Some(codec::encode_log_id(&log_id(1, 5))));

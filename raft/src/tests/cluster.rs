@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_storage::id::{NodeId, Offset, PartitionId, ReplicaId, ShardId};
+use kontiki_storage::engine::{KeyRange, Row};
+use kontiki_storage::id::{NodeId, Offset, PartitionId, ReplicaId, SegmentId, ShardId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::memory::{Disk, MemoryPayloads};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::{BatchRow, Sizes};
-use kontiki_storage::{Error, Family, View, WriteBatch};
+use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
 use tokio::net::TcpListener;
 
+use crate::salvage::GapHandler;
 use crate::snapshot::stored_payload;
 use crate::{Machine, MachineFactory, Options, RaftNode, RaftNodeConfig, Shard, Stamp, inspect};
 
@@ -22,11 +24,57 @@ pub(crate) const SHARD: ShardId = ShardId(1);
 pub(crate) const PAYLOAD_BYTES: usize = 50_000;
 
 /// A command is an offset. With a payload, it stores a batch there; without, it deletes that batch.
-struct BatchMachine(Space);
+pub(crate) struct BatchMachine(pub(crate) Space);
 
 impl MachineFactory for BatchMachine {
     fn create(&self, shard: ShardId) -> Box<dyn Machine> {
         Box::new(Self(Space::first(shard)))
+    }
+
+    fn gap_handler(&self) -> Option<&dyn GapHandler> {
+        Some(self)
+    }
+}
+
+/// A gap is a range of offsets, each of which had a batch.
+impl GapHandler for BatchMachine {
+    fn can_fill(&self, _: Space, gaps: &[KeyRange]) -> bool {
+        gaps.iter().all(|gap| key::owns_payload(&gap.start))
+    }
+
+    fn keep_readable(
+        &self,
+        _: &dyn View,
+        _: &dyn Engine,
+        _: Space,
+        _: &[KeyRange],
+    ) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn is_missing(&self, view: &dyn View, _: Space, row: &Row, _: i64) -> Result<bool, Error> {
+        Ok(view.get(Family::State, &row.0)?.is_none())
+    }
+
+    fn fill(
+        &self,
+        engine: &dyn Engine,
+        space: Space,
+        gaps: &[KeyRange],
+        _: i64,
+        _: i64,
+    ) -> Result<(), Error> {
+        let offset = |bound: &Bytes| key::batch_offset(bound).unwrap().0;
+        let mut rows = WriteBatch::new();
+        for offset in gaps.iter().flat_map(|gap| offset(&gap.start)..offset(&gap.end)) {
+            if engine.get(Family::State, &row_key(space, offset))?.is_none() {
+                let segment = SegmentId(u64::MAX >> 1);
+                let lost = PayloadLocation { segment, offset: offset as u32, length: 0, crc: 1 };
+                let row = batch_row(PayloadRef::Stored(lost), 0);
+                rows.put(Family::State, row_key(space, offset), row.encode());
+            }
+        }
+        engine.write(rows).map(drop)
     }
 }
 
@@ -54,23 +102,26 @@ impl Machine for BatchMachine {
         if let PayloadRef::Stored(location) = payload {
             batch.acquire(location, row_key.clone());
         }
-        let row = BatchRow {
-            payload,
-            last_offset_delta: 0,
-            record_count: 1,
-            max_timestamp: 0,
-            running_max_timestamp: 0,
-            leader_epoch: stamp.term,
-            append_time: 0,
-            producer: None,
-            sizes: Sizes::default(),
-            erased: 0,
-        };
-        batch.put(Family::State, row_key, row.encode());
+        batch.put(Family::State, row_key, batch_row(payload, stamp.term).encode());
         Ok(Bytes::new())
     }
 
     fn written(&mut self) {}
+}
+
+fn batch_row(payload: PayloadRef, leader_epoch: u64) -> BatchRow {
+    BatchRow {
+        payload,
+        last_offset_delta: 0,
+        record_count: 1,
+        max_timestamp: 0,
+        running_max_timestamp: 0,
+        leader_epoch,
+        append_time: 0,
+        producer: None,
+        sizes: Sizes::default(),
+        erased: 0,
+    }
 }
 
 pub(crate) fn row_key(space: Space, offset: u64) -> Bytes {

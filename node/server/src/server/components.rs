@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, anyhow};
 use kontiki_broker::cluster::IdentityError;
-use kontiki_broker::{Broker, StartError};
+use kontiki_broker::{BatchGaps, Broker, StartError};
 use kontiki_encryption::KeyFile;
 use kontiki_raft::salvage::{Salvaged, is_useful};
 use kontiki_raft::{Committer, FatalError};
@@ -139,8 +139,7 @@ impl Storage {
                 }
                 salvage_if_requested(&rows, key.as_ref(), |Salvage { source, engine, gaps }| {
                     let (source, engine) = (source.engine.as_ref(), engine.as_ref());
-                    Salvaged { source, engine, gaps }
-                        .prepare_node(kontiki_state::salvage::fill_gaps)
+                    Salvaged { source, engine, gaps }.prepare_node(&BatchGaps)
                 })?;
                 let engine = RocksEngine::open(&rows, row_options, key.as_ref())?;
                 if engine.was_salvage_allowed() {

@@ -1,6 +1,6 @@
 //! Cluster administration: operator commands, and Raft group control requests from other nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, InviteRequest};
@@ -10,6 +10,7 @@ use kontiki_state::catalog::{Command, FeatureLevel, NodeState, ReplicaOrder, pla
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
+use super::describe::NodeDescription;
 use super::{Cluster, is_follower};
 use kontiki_shards::{Code, Error, Kind};
 
@@ -94,7 +95,7 @@ impl Cluster {
                 .placements()
                 .filter(|placement| placement.replicas().iter().any(|r| r.node() == node))
                 .count();
-            let blocked = plan::plan_drain(catalog, node).blocked;
+            let blocked = plan::plan_drain(catalog, node, &BTreeSet::new()).blocked;
             (catalog.node(node).map(|node| node.state), hosted, blocked)
         });
         match known {
@@ -226,13 +227,19 @@ impl Cluster {
     }
 
     /// Balances replicas and leaders across the nodes, and forgets the preferred leaders of Kafka's
-    /// reassignments. With `dry_run`, only returns the plan.
+    /// reassignments. Nothing moves to a node that is unreachable, or whose disk is full or
+    /// stalled. With `dry_run`, only returns the plan.
     ///
     /// # Errors
     /// The catalog is unavailable.
     pub async fn rebalance(&self, dry_run: bool) -> Result<Rebalance, Error> {
+        let described = self.describe().await;
+        let is_unavailable = |node: &&NodeDescription| {
+            !node.reachable || node.disk_stalled || node.disk.is_some_and(|disk| disk.low)
+        };
+        let unavailable = described.nodes.iter().filter(is_unavailable).map(|it| it.node).collect();
         let (plans, moves, preferred) = self.with_catalog(|catalog| {
-            let plans = plan::plan_rebalance(catalog);
+            let plans = plan::plan_rebalance(catalog, &unavailable);
             let moves = plans
                 .iter()
                 .map(|plan| Move {
@@ -245,12 +252,13 @@ impl Cluster {
                 .collect();
             (plans, moves, plan::balanced_leaders(catalog))
         });
-        let leaders = self.leaders().await;
+        let leaders: BTreeMap<ShardId, NodeId> =
+            described.shards.iter().filter_map(|it| Some((it.shard, it.leader?))).collect();
         let transfers: Vec<Transfer> = preferred
             .into_iter()
             .filter_map(|(shard, to)| {
                 let from = leaders.get(&shard).copied()?;
-                (from != to).then_some(Transfer { shard, from, to })
+                (from != to && !unavailable.contains(&to)).then_some(Transfer { shard, from, to })
             })
             .collect();
         if !dry_run {

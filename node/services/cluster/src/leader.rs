@@ -186,9 +186,8 @@ impl Cluster {
         let started = tokio::time::Instant::now();
         loop {
             let status = shard.status();
-            let behind = wanted.iter().find(|it| !self.may_vote(shard, &status, **it));
-            let Some(behind) = behind else { return Ok(()) };
-            if !status.learners.contains(behind) && !status.voters.contains(behind) {
+            let Some(behind) = self.awaited_replica(shard, &status, wanted) else { return Ok(()) };
+            if !status.learners.contains(&behind) && !status.voters.contains(&behind) {
                 return Err(format!("replica {behind} is no longer a member"));
             }
             if !shard.role().leads {
@@ -228,15 +227,29 @@ impl Cluster {
         })
     }
 
-    /// Whether a replica is up to date enough to be among the new voters.
-    fn may_vote(&self, shard: &Shard, status: &Status, replica: ReplicaId) -> bool {
-        let lag = self.lag_of(shard, status, replica);
-        if !status.voters.contains(&replica) {
-            return lag.is_caught_up();
-        }
-        // Waiting does not help a voter that is down, so a short outage does not block the change.
-        let is_down = !self.0.raft.reachable(replica.node());
-        lag.is_small() || (is_down && lag.entries <= CAUGHT_UP_LAG_MAX)
+    /// Returns a replica for which a change to the `wanted` voters must wait: a new one that has
+    /// not caught up, or one without which they have no working majority.
+    fn awaited_replica(
+        &self,
+        shard: &Shard,
+        status: &Status,
+        wanted: &BTreeSet<ReplicaId>,
+    ) -> Option<ReplicaId> {
+        let is_lost = |replica: &ReplicaId| {
+            self.with_catalog(|it| {
+                it.placement(shard.id()).is_some_and(|it| it.lost.contains(replica))
+            })
+        };
+        // On an idle shard, a replica that stores nothing has no lag either.
+        let is_working = |replica: &ReplicaId| {
+            self.0.raft.reachable(replica.node())
+                && self.is_caught_up(shard, status, *replica)
+                && !self.has_halted(status, *replica)
+                && !is_lost(replica)
+        };
+        let others = Vec::from_iter(wanted.iter().copied().filter(|it| !is_working(it)));
+        let new = others.iter().find(|replica| !status.voters.contains(replica));
+        new.or(others.first().filter(|_| 2 * others.len() >= wanted.len())).copied()
     }
 
     /// Reports a Raft group's voters to the catalog, after confirming that this node still leads
@@ -251,7 +264,13 @@ impl Cluster {
     /// Plans replica moves, and the removal of leaving nodes that hold no more replicas. Runs on
     /// the catalog's leader.
     async fn plan(&self) {
-        let commands = self.with_catalog(plan_commands);
+        let is_unavailable = |node: &NodeId| {
+            !self.0.raft.reachable(*node)
+                || self.is_known_low(*node)
+                || self.is_known_stalled(*node)
+        };
+        let unavailable = self.known_nodes().into_keys().filter(is_unavailable).collect();
+        let commands = self.with_catalog(|catalog| plan_commands(catalog, &unavailable));
         for command in commands {
             if let Err(error) = self.propose(command).await {
                 tracing::debug!(%error, "failed to propose a planned change");
@@ -359,8 +378,8 @@ fn closest(status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
 
 /// Plans commands in this order: repairs of lost replicas, replica moves off draining nodes, and
 /// removals of drained nodes.
-fn plan_commands(catalog: &Catalog) -> Vec<Command> {
-    let repairs = plan::plan_repair(catalog);
+fn plan_commands(catalog: &Catalog, unavailable: &BTreeSet<NodeId>) -> Vec<Command> {
+    let repairs = plan::plan_repair(catalog, unavailable);
     let mut commands: Vec<Command> = repairs.into_iter().map(plan::Move::command).collect();
     let draining: Vec<NodeId> = catalog
         .nodes()
@@ -370,7 +389,7 @@ fn plan_commands(catalog: &Catalog) -> Vec<Command> {
     for node in draining {
         let holds = |placement: &Placement| placement.replicas().iter().any(|r| r.node() == node);
         if catalog.placements().any(holds) {
-            let moves = plan::plan_drain(catalog, node).moves;
+            let moves = plan::plan_drain(catalog, node, unavailable).moves;
             commands.extend(moves.into_iter().map(plan::Move::command));
         } else {
             commands.push(Command::RemoveNode { node });

@@ -291,7 +291,7 @@ fn first_batch(
 }
 
 /// Returns the last batch that begins at or before `offset`.
-fn batch_before(
+pub(crate) fn batch_before(
     view: &dyn View,
     space: Space,
     partition: PartitionId,

@@ -1,10 +1,7 @@
 //! The follower's side of a range copy: compares, removes and fetches rows, and installs them.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use kontiki_proto::node::range_request::Kind;
-use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{RangeRequest, SnapshotPart};
 use kontiki_storage::engine::KeyRange;
 use kontiki_storage::key::{self, Space};
@@ -12,14 +9,15 @@ use kontiki_storage::range::{self, Comparison, Summary};
 use kontiki_storage::{Error, Family, WriteBatch, blocking};
 use openraft::raft::AppendEntriesResponse;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 use super::missing::Missing;
+use super::store::{CopyError, change_rows, store_rows, wait_for_space};
 use super::{decode_summary, encode_range};
 use crate::codec::{self, AppliedState};
-use crate::link::server::{SnapshotOffer, check_disk};
+use crate::link::server::SnapshotOffer;
 use crate::node::RaftNode;
+use crate::salvage::purge_applied;
 use crate::shard::Shard;
 use crate::snapshot::{self, Snapshot, SnapshotData, checksum};
 use crate::types::{AppendRequest, SpaceNeed, Vote};
@@ -27,22 +25,7 @@ use crate::types::{AppendRequest, SpaceNeed, Vote};
 /// Fetched rows are stored, with one sync, once they total this many bytes.
 const STORE_BYTES: u64 = 8 << 20;
 
-/// A copy that lacks disk space fails once no space has been freed for this long. The segments of
-/// removed rows are deleted in the background.
-const SPACE_TIMEOUT: Duration = Duration::from_secs(8);
-
-const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
 type Requests = mpsc::Sender<Result<RangeRequest, Status>>;
-
-/// The reason why a range copy failed.
-#[derive(Debug, thiserror::Error)]
-enum CopyError {
-    #[error(transparent)]
-    Status(#[from] Status),
-    #[error(transparent)]
-    Storage(#[from] Error),
-}
 
 /// Receives a range copy, and sends its result as the last of the `requests`.
 pub(in crate::link) async fn receive(
@@ -153,6 +136,8 @@ async fn install_by_restart(
     let complete = |rows: &mut WriteBatch| {
         result = check_log_follows(shard, applied);
         if result.is_ok() {
+            // After a salvage, the copied state may differ from the result of these entries.
+            *rows = purge_applied(shard.id(), applied);
             rows.put(Family::State, key::applied(space), codec::encode_applied(applied));
         }
     };
@@ -280,48 +265,13 @@ impl RangeCopy<'_> {
                 pending.push((row, is_damaged));
             }
             if part.last || bytes >= STORE_BYTES {
-                self.store(std::mem::take(&mut pending)).await?;
+                store_rows(self.node, self.shard, self.space, std::mem::take(&mut pending)).await?;
                 bytes = 0;
             }
             if part.last {
                 return Ok(());
             }
         }
-    }
-
-    /// Stores fetched rows, each with a flag that is set if its payload is a placeholder.
-    async fn store(&mut self, rows: Vec<(Row, bool)>) -> Result<(), CopyError> {
-        let (staging, space) = (&self.node.0.staging, self.space);
-        let payloads: Vec<Bytes> = rows.iter().filter_map(|(row, _)| row.payload.clone()).collect();
-        let has_batches =
-            rows.iter().any(|(row, _)| key::owns_payload(&key::with_space(space, &row.key)));
-        let need = if has_batches { SpaceNeed::Payloads } else { SpaceNeed::Rows };
-        if !rows.is_empty() {
-            wait_for_space(self.node, need).await?;
-        }
-        let _before = staging.payloads.pin();
-        let mut stored =
-            blocking::run(|| staging.payloads.append(space.shard, &payloads))?.into_iter();
-        let _after = staging.payloads.pin();
-        // A later copy keeps these rows without reading their payloads, so a crash must not leave
-        // a row without its payload.
-        let synced = self.node.commits().write(WriteBatch::new(), true).await;
-        synced.map_err(|error| Status::internal(error.to_string()))?;
-        let (mut batch, mut damaged) = (WriteBatch::new(), Vec::new());
-        for (Row { key, value, payload }, is_damaged) in rows {
-            if is_damaged {
-                damaged.push(key::with_space(space, &key));
-            }
-            range::insert(space, (key, value), payload.and_then(|_| stored.next()), &mut batch)?;
-        }
-        change_rows(self.shard, || {
-            staging.accounting.write(staging.engine.as_ref(), space, batch)
-        })?;
-        for row_key in damaged {
-            // The failed read queues the repair.
-            let _ = staging.read_payload(&row_key);
-        }
-        Ok(())
     }
 
     async fn request(
@@ -343,32 +293,4 @@ impl RangeCopy<'_> {
 
 fn ended_early() -> Status {
     Status::aborted("the range copy ended early")
-}
-
-/// Runs `change` as the only writer of the replica's rows. Fails once the replica has stopped: its
-/// rows may then be deleted, or belong to its successor.
-fn change_rows<T>(shard: &Shard, change: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    blocking::run(|| {
-        let _guard = shard.0.lock.lock().expect("no code panics while it holds the apply lock");
-        if shard.has_failed() || *shard.0.progress.machine_closed.borrow() {
-            return Err(Error::stopped());
-        }
-        change()
-    })
-}
-
-/// Waits until the disk has enough free space, as long as space is being freed.
-async fn wait_for_space(node: &RaftNode, need: SpaceNeed) -> Result<(), Status> {
-    let (mut most, mut freed_at) = (0, Instant::now());
-    loop {
-        let free = node.check_disk().free;
-        let Err(reason) = check_disk(node, need) else { return Ok(()) };
-        if free > most {
-            (most, freed_at) = (free, Instant::now());
-        }
-        if freed_at.elapsed() >= SPACE_TIMEOUT {
-            return Err(Status::resource_exhausted(reason));
-        }
-        tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
-    }
 }

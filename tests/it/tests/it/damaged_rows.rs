@@ -119,18 +119,22 @@ async fn recovery_prefers_a_damaged_replica_to_an_outdated_one() {
 /// The name and offset of each batch that [`damage_single_node`] makes unreadable.
 const LOST: [(&str, u64); 3] = [("log", 4), ("jobs", 2), ("_events", 3)];
 
-/// Returns a stopped node with a damaged batch in a topic, a queue and an event store.
-async fn damage_single_node(name: &str) -> Cluster {
-    let mut cluster = launch(name, 1).await;
-    fill_topic(&cluster);
-    run(&cluster, "queue create jobs");
+fn fill_topic_queue_and_store(cluster: &Cluster) {
+    fill_topic(cluster);
+    run(cluster, "queue create jobs");
     for number in 0..BATCHES {
-        run(&cluster, &format!("queue send jobs {}", body("jobs", number)));
+        run(cluster, &format!("queue send jobs {}", body("jobs", number)));
     }
     for number in 0..BATCHES {
         let data = format!("\"{}\"", body("event", number));
-        expect_success(&run_with(&cluster, "event append order --type Placed", &data));
+        expect_success(&run_with(cluster, "event append order --type Placed", &data));
     }
+}
+
+/// Returns a stopped node with a damaged batch in a topic, a queue and an event store.
+async fn damage_single_node(name: &str) -> Cluster {
+    let mut cluster = launch(name, 1).await;
+    fill_topic_queue_and_store(&cluster);
     stop_flushed(&mut cluster, 1).await;
     for text in ["<log:4>", "<jobs:2>", "<event:3>"] {
         damage(&cluster.node(1).spec.data, text);
@@ -164,6 +168,90 @@ async fn a_single_node_serves_the_batches_around_unreadable_rows_and_skips_those
     }
     wait_for_text(&cluster, "cluster health", "healthy: all").await;
     assert_only_lost_batches_are_missing(&cluster);
+}
+
+/// Starts the stopped nodes `ids`, and starts each again after it has found its damage.
+async fn start_and_salvage(cluster: &mut Cluster, ids: &[u32]) {
+    for id in ids {
+        cluster.node(*id).start();
+    }
+    // Opening the replica, a compaction or the scrub finds the damage.
+    for id in ids {
+        assert_eq!(cluster.node(*id).wait_for_exit().await.code(), Some(20));
+        cluster.node(*id).kill();
+        cluster.node(*id).start();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn if_every_replica_has_unreadable_rows_only_the_batches_without_a_copy_are_lost() {
+    let mut cluster = launch("salvaged-all", 3).await;
+    cluster.wait_until_stable(3).await;
+    fill_topic_queue_and_store(&cluster);
+    wait_for_text(&cluster, "cluster health", "healthy: all").await;
+    for id in 1..=3 {
+        cluster.node(id).terminate().await;
+        cluster.node(id).start();
+        wait_for_text(&cluster, "cluster health", "healthy: all").await;
+    }
+    for id in 1..=3 {
+        cluster.node(id).terminate().await;
+        let own = ["log", "jobs", "event"].map(|name| format!("<{name}:{}>", 5 + 2 * id));
+        let common = ["<log:4>", "<jobs:2>", "<event:3>"].map(str::to_owned);
+        for text in own.iter().chain(&common) {
+            damage(&cluster.node(id).spec.data, text);
+        }
+    }
+    start_and_salvage(&mut cluster, &[1, 2, 3]).await;
+    cluster.wait_ready().await;
+    for (name, offset) in LOST {
+        wait_for_text(&cluster, "cluster health", &skip_command(name, offset)).await;
+    }
+    expect_error(&cluster, "consume log --until-end", &skip_command("log", 4));
+    run(&cluster, "queue send jobs later");
+    for (name, offset) in LOST {
+        assert!(run(&cluster, &skip_command(name, offset)).contains("lost records: 1"), "{name}");
+    }
+    wait_for_text(&cluster, "cluster health", "healthy: all").await;
+    assert_only_lost_batches_are_missing(&cluster);
+    for id in 1..=3 {
+        cluster.transfer_leadership(1, id).await;
+        assert_topic_has(&cluster, (0..BATCHES).filter(|number| *number != 4));
+        let (jobs, events) =
+            (run(&cluster, "queue peek jobs --max 20"), run(&cluster, "event read order"));
+        assert_eq!((jobs.matches("<jobs:").count(), events.matches("<event:").count()), (11, 14));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outdated_replica_provides_missing_batches_but_no_deleted_ones() {
+    let mut cluster = launch("salvaged-outdated", 3).await;
+    cluster.wait_until_stable(3).await;
+    fill_topic_queue_and_store(&cluster);
+    wait_for_text(&cluster, "cluster health", "healthy: all").await;
+    cluster.node(3).terminate().await;
+    run(&cluster, "queue receive jobs --max 5 --ack");
+    run(&cluster, "topic delete-records log --partition 0 --before 3");
+    for id in [1, 2] {
+        stop_flushed(&mut cluster, id).await;
+        if id == 1 {
+            cluster.node(id).start();
+        }
+    }
+    cluster.node(1).terminate().await;
+    for id in [1, 2] {
+        for text in ["<log:8>", "<jobs:5>", "<event:3>"] {
+            damage(&cluster.node(id).spec.data, text);
+        }
+    }
+    start_and_salvage(&mut cluster, &[1, 2]).await;
+    cluster.node(3).start();
+    cluster.wait_ready().await;
+    wait_for_text(&cluster, "cluster health", "healthy: all").await;
+    assert_topic_has(&cluster, 3..BATCHES);
+    let (jobs, events) =
+        (run(&cluster, "queue peek jobs --max 20"), run(&cluster, "event read order"));
+    assert_eq!((jobs.matches("<jobs:").count(), events.matches("<event:").count()), (10, BATCHES));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,6 +8,7 @@ use kontiki_it::{Cluster, LaunchConfig, wait};
 use kontiki_proto::v1::{self, NodeState};
 
 use crate::command_line::{expect_success, kontiki};
+use crate::damaged_batches::{run, run_with};
 use kontiki_it::fixture::Fixture;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -67,6 +68,67 @@ async fn node_is_added_and_leader_is_removed_under_load() {
     fixture.cluster.transfer_leadership(shard, added).await;
     fixture.wait_for_progress().await;
     fixture.stop_and_verify("a node added, another removed").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_finishes_while_another_voter_is_far_behind_and_nothing_moves_to_that_one() {
+    let config = Some("[cluster]\nshards = 2\n".to_owned());
+    let config = LaunchConfig { config, ..LaunchConfig::default() };
+    let mut cluster = Cluster::launch("down-voter", 5, config).await;
+    for (shard, nodes) in [(1, "1,4,5"), (2, "1,2,5")] {
+        wait::until("the shard's initialization", || async {
+            let output =
+                run_with(&cluster, &format!("cluster move-shard {shard} --to {nodes}"), "");
+            if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
+        })
+        .await;
+    }
+    let voters = async |cluster: &Cluster| {
+        let shards = cluster.describe().await.shards.into_iter().skip(1);
+        Vec::from_iter(shards.map(|shard| [shard.voters, shard.moving].concat()))
+    };
+    wait::until("the moves", || async {
+        let voters = voters(&cluster).await;
+        if voters == [[1, 4, 5], [1, 2, 5]] { Ok(()) } else { Err(format!("{voters:?}")) }
+    })
+    .await;
+    cluster.create_topic("log", 2).await;
+    cluster.nodes.remove(3).kill();
+    let bootstrap = Vec::from_iter(cluster.addresses().iter().map(ToString::to_string));
+    let client =
+        kontiki_client::Client::new(kontiki_client::Options { bootstrap, ..Default::default() });
+    let producer = client.unwrap().producer(Default::default()).await.unwrap();
+    for _ in 0..1_100 {
+        let send = async |partition| {
+            let record = kontiki_client::NewRecord::new("log", "x").partition(partition);
+            producer.send(record).await.unwrap().await.unwrap()
+        };
+        tokio::join!(send(0), send(1));
+    }
+
+    run(&cluster, "cluster remove-node 5 --wait 2min");
+    cluster.nodes.remove(3).kill();
+    let after = voters(&cluster).await;
+    assert!(after[0].contains(&4) && after[1] == [1, 2, 3], "{after:?}");
+    // Without its replica of shard 1, node 4 has the fewest.
+    run(&cluster, "cluster move-shard 1 --to 1,2,3");
+    wait::until("the move", || async {
+        let voters = voters(&cluster).await;
+        if voters == [[1, 2, 3]; 2] { Ok(()) } else { Err(format!("{voters:?}")) }
+    })
+    .await;
+    let plan = run(&cluster, "cluster rebalance --dry-run --output json");
+    let plan: serde_json::Value = serde_json::from_str(&plan).unwrap();
+    assert_eq!(plan["moves"], serde_json::json!([]), "{plan}");
+    assert!(plan["transfers"].as_array().unwrap().iter().all(|it| it["to"] != 4), "{plan}");
+    run(&cluster, "cluster rebalance --wait 1min");
+    run(&cluster, "cluster move-shard 0 --to 1,2,3");
+    wait::until("the rebalance to wait for the empty node", || async {
+        let output = run_with(&cluster, "cluster rebalance --wait 1s", "");
+        let is_waiting = String::from_utf8_lossy(&output.stderr).contains("empty nodes: 4");
+        if is_waiting { Ok(()) } else { Err(format!("{output:?}")) }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -26,6 +26,9 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<(), CommandError> {
     let dry_run = args.dry_run;
+    if let Some(wait_ms) = args.wait {
+        poll::until(admin, wait_ms, json, empty_nodes_status).await?;
+    }
     let plan = admin.rebalance(v1::RebalanceRequest { dry_run }).await?;
     if json {
         if let Some(wait_ms) = args.wait {
@@ -72,6 +75,18 @@ fn print_plan(plan: &v1::RebalanceResponse, dry_run: bool) -> Result<(), Command
     }
     line(if dry_run { "Would move:" } else { "Moving:" })?;
     output::table(&["WHAT", "SHARD", "FROM", "TO"], &rows)
+}
+
+/// Checks that no empty node is unreachable. A plan would leave such a new node empty.
+fn empty_nodes_status(cluster: &v1::DescribeClusterResponse) -> PollStatus {
+    let is_awaited = |node: &&v1::NodeDescription| {
+        node.state() == v1::NodeState::Active && node.replicas == 0 && !node.reachable
+    };
+    let nodes = Vec::from_iter(cluster.nodes.iter().filter(is_awaited).map(|node| node.node_id));
+    if nodes.is_empty() {
+        return PollStatus::Done;
+    }
+    PollStatus::Pending(format!("start or remove the unreachable empty nodes: {}", list(&nodes)))
 }
 
 /// Checks whether every shard has its planned voters and no move is in progress.

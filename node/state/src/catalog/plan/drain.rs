@@ -1,5 +1,7 @@
 //! Plans the moves that drain a node.
 
+use std::collections::BTreeSet;
+
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::{Move, ReplicaDistribution};
@@ -18,11 +20,12 @@ pub struct DrainPlan {
 /// instead, provided that its shard still meets the replication factor. That can apply to the
 /// catalog, which starts with a replica on every initial node.
 ///
-/// Skips shards that are not initialized yet or have a lost replica: plan again later.
-pub fn plan_drain(catalog: &Catalog, node: NodeId) -> DrainPlan {
+/// Skips shards that are not initialized yet, have a lost replica, or need one of the `unavailable`
+/// nodes: plan again later.
+pub fn plan_drain(catalog: &Catalog, node: NodeId, unavailable: &BTreeSet<NodeId>) -> DrainPlan {
     let factor = catalog.cluster().map_or(1, |cluster| cluster.replication_factor);
     let required = usize::try_from(factor).expect("the replication factor is at most 9");
-    let mut distribution = ReplicaDistribution::of(catalog);
+    let mut distribution = ReplicaDistribution::of(catalog).with_unavailable(unavailable);
     let mut plan = DrainPlan::default();
     for placement in catalog.placements().filter(|placement| placement.initialized) {
         let desired: Vec<NodeId> =
@@ -35,6 +38,7 @@ pub fn plan_drain(catalog: &Catalog, node: NodeId) -> DrainPlan {
         let mut nodes: Vec<NodeId> =
             desired.iter().copied().filter(|other| *other != node).collect();
         match distribution.best_node(&desired) {
+            Some(other) if !distribution.is_available(other) => continue,
             Some(other) => {
                 distribution.add_replica(other);
                 nodes.push(other);

@@ -1,6 +1,6 @@
 //! Spreads replicas evenly over all nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
@@ -12,12 +12,12 @@ type Layout = BTreeMap<ShardId, Vec<NodeId>>;
 
 /// Plans moves that bring each shard up to the replication factor, put its replicas in different
 /// racks, and balance the replica count per node, as far as the nodes allow. In a large or grown
-/// cluster, only the data shards are balanced.
+/// cluster, only the data shards are balanced. No replica moves to one of the `unavailable` nodes.
 ///
 /// Skips shards that are moving, not initialized yet, or have lost replicas: plan again later.
-pub fn plan_rebalance(catalog: &Catalog) -> Vec<Move> {
+pub fn plan_rebalance(catalog: &Catalog, unavailable: &BTreeSet<NodeId>) -> Vec<Move> {
     let Some(cluster) = catalog.cluster() else { return Vec::new() };
-    let mut distribution = ReplicaDistribution::of(catalog);
+    let mut distribution = ReplicaDistribution::of(catalog).with_unavailable(unavailable);
     let mut layout: Layout = catalog
         .placements()
         .filter(|at| at.initialized && at.target.is_none() && at.lost.is_empty())
@@ -57,7 +57,7 @@ fn add_missing_replicas(
 ) {
     for nodes in layout.values_mut() {
         while nodes.len() < replication_factor
-            && let Some(node) = distribution.best_node(nodes)
+            && let Some(node) = distribution.best_available_node(nodes)
         {
             distribution.add_replica(node);
             nodes.push(node);
@@ -76,7 +76,7 @@ fn spread_across_racks(layout: &mut Layout, distribution: &mut ReplicaDistributi
             if crowded == 0 {
                 continue;
             }
-            if let Some(better) = distribution.best_node(nodes)
+            if let Some(better) = distribution.best_available_node(nodes)
                 && distribution.same_rack_count(better, &others) < crowded
             {
                 distribution.remove_replica(nodes[at]);
@@ -96,7 +96,7 @@ fn balance_once(layout: &mut Layout, distribution: &mut ReplicaDistribution) -> 
             if distribution.replicas(to) + 2 > distribution.replicas(from) {
                 break;
             }
-            if move_one(layout, distribution, from, to) {
+            if distribution.is_available(to) && move_one(layout, distribution, from, to) {
                 return true;
             }
         }

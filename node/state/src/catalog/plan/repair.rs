@@ -1,17 +1,20 @@
 //! Plans the replacement of lost replicas.
 
+use std::collections::BTreeSet;
+
 use kontiki_storage::id::{NodeId, ReplicaId};
 
 use super::{Move, ReplicaDistribution};
 use crate::catalog::Catalog;
 
 /// Plans a replacement for each lost replica: on the same node if that node is active, otherwise on
-/// another. If no node is eligible, the lost replica is only removed.
+/// another, preferably not one of the `unavailable` nodes. If no node is eligible, the lost replica
+/// is only removed.
 ///
 /// Skips shards that have lost all their replicas, because no move can repair them. A starting
 /// shard has no data yet, and is always repaired, on its present nodes.
-pub fn plan_repair(catalog: &Catalog) -> Vec<Move> {
-    let mut distribution = ReplicaDistribution::of(catalog);
+pub fn plan_repair(catalog: &Catalog, unavailable: &BTreeSet<NodeId>) -> Vec<Move> {
+    let mut distribution = ReplicaDistribution::of(catalog).with_unavailable(unavailable);
     let mut moves = Vec::new();
     for placement in
         catalog.placements().filter(|at| at.initialized || catalog.is_starting(at.shard))

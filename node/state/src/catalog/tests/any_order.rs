@@ -199,15 +199,15 @@ proptest! {
 fn planned_commands(shard: &Shard) -> Vec<Command> {
     let catalog = &shard.catalog;
     let mut moves = BTreeMap::new();
-    for one in plan::plan_rebalance(catalog) {
+    for one in plan::plan_rebalance(catalog, &[].into()) {
         moves.insert(one.shard, one);
     }
     for node in catalog.nodes().filter(|node| node.state == NodeState::Draining) {
-        for one in plan::plan_drain(catalog, node.spec.node).moves {
+        for one in plan::plan_drain(catalog, node.spec.node, &[].into()).moves {
             moves.insert(one.shard, one);
         }
     }
-    for one in plan::plan_repair(catalog) {
+    for one in plan::plan_repair(catalog, &[].into()) {
         moves.insert(one.shard, one);
     }
     moves.into_values().map(plan::Move::command).collect()

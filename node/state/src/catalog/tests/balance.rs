@@ -11,7 +11,7 @@ use crate::settings::Overrides;
 
 fn rebalance(shard: &mut Shard) {
     settle(shard);
-    for planned in plan::plan_rebalance(&shard.catalog) {
+    for planned in plan::plan_rebalance(&shard.catalog, &[].into()) {
         shard.apply(&planned.command()).unwrap();
     }
     settle(shard);

@@ -164,6 +164,7 @@ fn format_reply(reply: &Reply) -> Vec<String> {
 }
 
 fn query(catalog: &Catalog, words: &ScriptLine<'_>) -> Vec<String> {
+    let down = || words.list("down").into_iter().map(NodeId).collect();
     let format_moves = |moves: &[plan::Move]| -> Vec<String> {
         let nodes =
             |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
@@ -195,13 +196,13 @@ fn query(catalog: &Catalog, words: &ScriptLine<'_>) -> Vec<String> {
             .map(|topic| format!("{} {} {:?}", topic.topic, topic.name, topic.state))
             .collect(),
         "plan_drain" => {
-            let plan = plan::plan_drain(catalog, NodeId(words.arg(0)));
+            let plan = plan::plan_drain(catalog, NodeId(words.arg(0)), &down());
             let mut lines = format_moves(&plan.moves);
             lines.extend(plan.blocked.iter().map(|shard| format!("shard {shard} is blocked")));
             lines
         }
-        "plan_repair" => format_moves(&plan::plan_repair(catalog)),
-        "plan_rebalance" => format_moves(&plan::plan_rebalance(catalog)),
+        "plan_repair" => format_moves(&plan::plan_repair(catalog, &down())),
+        "plan_rebalance" => format_moves(&plan::plan_rebalance(catalog, &down())),
         "leaders" => {
             let preferred = plan::leader_preferences(catalog);
             let each = preferred.iter().map(|(shard, node)| format!("{shard}:{node}"));
