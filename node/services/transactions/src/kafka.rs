@@ -205,7 +205,13 @@ impl Transactions {
         let entry = Box::pin(self.read_for_end(shard, name)).await?;
         let entry = entry.filter(|entry| entry.row.producer == producer);
         let latest = entry.as_ref().and_then(|entry| entry.row.transaction);
+        let has_no_outcome = entry.as_ref().is_some_and(|entry| entry.row.outcome.is_none());
         let open = entry.and_then(|entry| entry.transaction).filter(|it| it.state == State::Open);
+        // After `InitProducerId`, the latest transaction belongs to an earlier epoch, so its commit
+        // must not count as this request's.
+        if !raises_epoch && has_no_outcome && open.is_none() {
+            return Err(rejection_error(TransactionRejection::NotOpen(name.to_owned())));
+        }
         let expected = if raises_epoch {
             open.as_ref().map(|open| open.id)
         } else {

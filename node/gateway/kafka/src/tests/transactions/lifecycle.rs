@@ -230,3 +230,15 @@ async fn a_transaction_commits_after_its_topic_is_deleted() {
     assert_eq!(client.call(5, &delete.with_timeout_ms(30_000)).await.responses[0].error_code, 0);
     assert_eq!(producer.commit(&mut client).await, 0);
 }
+
+#[tokio::test]
+async fn a_new_epoch_cannot_repeat_the_commit_of_the_previous_one() {
+    for variant in VARIANTS {
+        let (_node, mut client) = setup().await;
+        let mut producer = Producer::init(&mut client, "t", variant).await;
+        producer.write(&mut client, 0, "a").await;
+        assert_eq!(producer.commit(&mut client).await, 0);
+        let mut successor = Producer::init(&mut client, "t", variant).await;
+        assert_eq!(successor.commit(&mut client).await, 48, "{variant:?}");
+    }
+}
