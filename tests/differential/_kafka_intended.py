@@ -1,17 +1,20 @@
 """The intended differences between Kafka's and Kontiki's responses."""
 
-import re
-import time
-from collections.abc import Callable
-from typing import NamedTuple
+from _kafka_conditions import (
+    ABSENT,
+    DAY_MS,
+    Intended,
+    always,
+    has_records_from,
+    is_internal,
+    is_server_time,
+    names_problem,
+    only_kafka,
+    only_kontiki,
+    values,
+)
+from _kafka_wire import NO_ID
 
-from _kafka_wire import CONTROL
-
-# Stands for an item that only the other server's list has.
-ABSENT = "absent"
-# The timestamp of produced records. It is earlier than any that a server assigns.
-NOW_MS = int(time.time() - 60) * 1_000
-DAY_MS = 86_400_000
 # Each server issues its own ids. The values name the kind of id.
 ISSUED = {"TopicId": "TopicId", "ProducerId": "ProducerId", "ClusterId": "ClusterId"}
 ISSUED |= {"MemberId": "MemberId", "Leader": "MemberId"}
@@ -46,60 +49,6 @@ MISSING_FEATURES = {
     )
 }
 
-
-class Intended(NamedTuple):
-    """A reason, a pattern for the end of a field's path, and a further condition."""
-
-    reason: str
-    path: str
-    condition: Callable
-    # Whether the servers then have different states, which ends the scenario.
-    diverges: bool = False
-
-    def matches(self, difference):
-        found = re.search(rf"\b({self.path})$", difference.path)
-        return found and self.condition(difference)
-
-
-def always(_difference):
-    return True
-
-
-def values(*pairs):
-    return lambda d: (d.kafka, d.kontiki) in pairs
-
-
-def is_server_time(timestamp):
-    return NOW_MS + 1_000 < timestamp < NOW_MS + DAY_MS
-
-
-def only_kafka(d):
-    """Returns the item if only Kafka's list has it."""
-    return d.kafka if d.kontiki == ABSENT else {}
-
-
-def only_kontiki(d):
-    return d.kontiki if d.kafka == ABSENT else {}
-
-
-def has_records_from(d, offset):
-    """Whether the first fetched batch from this offset on is not a marker."""
-    later = [it for it in d.field("Records") if it["BaseOffset"] >= offset]
-    return later and not later[0]["Attributes"] & CONTROL
-
-
-def names_problem(d):
-    """Whether Kontiki reports an error here, or for each topic of the response."""
-    topics = d.field("Responses", 1) or d.field("Topics", 1) or []
-    items = [it for topic in topics for it in topic.get("Partitions") or [topic]]
-    return d.kontiki or items and all(it.get("ErrorCode") for it in items)
-
-
-def is_internal(topic):
-    name = topic.get("Name") or topic.get("Topic") or topic.get("ResourceName")
-    return name in ("__consumer_offsets", "__transaction_state")
-
-
 # Values that depend on the server, its clock or its history.
 OWN_VALUES = [
     Intended(
@@ -131,6 +80,17 @@ OWN_VALUES = [
         "Kafka raises the epoch twice when it fences an open transaction",
         "ProducerEpoch",
         lambda d: d.kafka > d.kontiki >= 0 and d.scenario == "transactions",
+    ),
+    Intended(
+        "Kafka reads one segment file, and ends one that starts in 1970 at once",
+        "Fetch.Responses.Partitions.Records",
+        lambda d: (
+            only_kontiki(d)
+            and (batches := d.field("Records"))
+            and all(it["MaxTimestamp"] < DAY_MS for it in batches)
+            and d.kontiki["BaseOffset"] > batches[-1]["BaseOffset"]
+            and batches[0]["MaxTimestamp"] >= 0
+        ),
     ),
     Intended(
         "Nodes with few groups ask for faster heartbeats, to rebalance sooner",
@@ -323,6 +283,15 @@ REFUSED = [
         lambda d: d.kafka == -1 and names_problem(d),
     ),
     Intended(
+        "A topic without name and id causes an exception in Kafka; Kontiki reports it",
+        r"Metadata\.(Brokers|ClusterId|ControllerId|Topics)",
+        lambda d: (
+            {"TopicId": NO_ID, "Name": None} in (d.request["Topics"] or [])
+            and {it["ErrorCode"] for it in d.field("Topics")} == {-1}
+            and {it["ErrorCode"] for it in d.field("Topics", 1)} == {100}
+        ),
+    ),
+    Intended(
         "These fields of a failed item have no meaning",
         "LogStartOffset|AbortedTransactions|DescribeQuorum.Topics.Partitions.LeaderId",
         lambda d: d.field("ErrorCode"),
@@ -466,6 +435,14 @@ DESIGN = [
         lambda d: (
             ABSENT in (d.kafka, d.kontiki)
             and min(d.request["MaxBytes"], d.partition()["PartitionMaxBytes"]) <= 1
+        ),
+    ),
+    Intended(
+        "Only Kontiki returns that batch, and so a list of aborted transactions",
+        "AbortedTransactions",
+        lambda d: (
+            (d.kafka, d.field("Records"), d.request["IsolationLevel"]) == (None, [], 1)
+            and len(d.field("Records", 1)) == d.partition()["PartitionMaxBytes"] == 1
         ),
     ),
     Intended(

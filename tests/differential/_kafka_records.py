@@ -1,6 +1,6 @@
 """Scenarios that write and read records, with and without transactions."""
 
-from _kafka_intended import DAY_MS, NOW_MS
+from _kafka_conditions import DAY_MS, NOW_MS
 from _kafka_run import scenario, side, until
 from _kafka_wire import CONTROL, TRANSACTIONAL
 

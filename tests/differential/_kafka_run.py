@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Any, NamedTuple
 
-from _kafka_intended import ABSENT, INTENDED, ISSUED
+from _kafka_conditions import ABSENT
+from _kafka_intended import INTENDED, ISSUED
 from _kafka_wire import NO_ID, Connection, codec
 
 # The fields that identify an item of a list. Kafka's lists have no defined order.

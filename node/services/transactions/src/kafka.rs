@@ -104,7 +104,7 @@ impl Transactions {
             }
             errors.push(located.err());
         }
-        if errors.is_empty() || errors.iter().any(Option::is_some) {
+        if errors.iter().any(Option::is_some) {
             return Ok(errors);
         }
         let mut participants = Vec::with_capacity(by_shard.len());
@@ -165,7 +165,8 @@ impl Transactions {
             for offset in checked {
                 results.push(offset.map(|commit| commits.push((commit, Expected::Any))));
             }
-            if commits.is_empty() {
+            // As in Kafka, the producer is checked after the partitions, but before their metadata.
+            if commits.is_empty() && !results.iter().any(has_oversized_metadata) {
                 return Ok(results);
             }
             // A retry must not enlist again: it could reach the producer's next transaction.
@@ -176,6 +177,9 @@ impl Transactions {
                     self.enlist(name, producer, begins, participants, Vec::new()).await?
                 }
             };
+            if commits.is_empty() {
+                return Ok(results);
+            }
             let group = group.to_owned();
             let stage = StageOffsets { group, version, offsets: commits, exclusive: false };
             match self.stage(&row, shard, vec![Write::Offsets(stage)]).await {
@@ -409,6 +413,10 @@ fn commit_error(error: Error, id: TransactionId, elapsed: Duration) -> Error {
         return error;
     }
     outcome_unknown(id, "repeat the request")
+}
+
+fn has_oversized_metadata(result: &Result<(), Error>) -> bool {
+    result.as_ref().is_err_and(|error| error.code == Code::OFFSET_METADATA)
 }
 
 fn group_participant(shard: ShardId) -> Participant {

@@ -5,6 +5,7 @@
 //! configuration file and are read-only, `dynamic` the other configs of brokers and groups.
 
 pub(super) mod alter;
+mod canonical;
 pub(super) mod changes;
 pub(super) mod describe;
 mod dynamic;

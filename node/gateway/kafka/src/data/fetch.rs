@@ -76,12 +76,15 @@ impl Api for Fetch {
         }
         let read = read(&call, &request, to_fetch).await;
         let mut read = read.into_iter();
+        let (mut used_bytes, max_bytes) = (0, usize::try_from(request.max_bytes).unwrap_or(0));
         for (topic, requested) in &mut topics {
             let open =
                 topic.partitions.iter_mut().zip(requested).filter(|(part, _)| part.error == 0);
             for (part, requested) in open {
                 let outcome = read.next().expect("each requested partition has an outcome");
                 part.fill(requested.current_leader_epoch, outcome.outcome);
+                part.is_withheld = part.lacks_next_batch(requested, used_bytes, max_bytes);
+                used_bytes += part.batches.iter().map(Bytes::len).sum::<usize>();
             }
         }
         let topics: Vec<TopicResult> = topics.into_iter().map(|(topic, _)| topic).collect();
@@ -158,6 +161,18 @@ async fn read(
 }
 
 impl PartitionResult {
+    /// Whether the earlier partitions, with `used_bytes`, left some room in the response, but too
+    /// little for this partition's next batch.
+    fn lacks_next_batch(
+        &self,
+        requested: &RequestedPartition,
+        used_bytes: usize,
+        max_bytes: usize,
+    ) -> bool {
+        let has_room = requested.partition_max_bytes > 0 && (1..max_bytes).contains(&used_bytes);
+        has_room && self.batches.is_empty() && requested.fetch_offset < self.last_stable
+    }
+
     fn fill(&mut self, epoch: i32, outcome: Result<fetch::FetchedRecords, Error>) {
         let offset = |offset: u64| i64::try_from(offset).unwrap_or(i64::MAX);
         let fetched = outcome.map_err(|error| fetch_error_code(&error));
@@ -217,6 +232,20 @@ mod tests {
     use kontiki_broker::Code;
 
     use super::*;
+
+    #[test]
+    fn a_batch_is_withheld_only_if_it_exists_and_some_room_was_left() {
+        let mut part = PartitionResult { last_stable: 3, ..PartitionResult::new(0) };
+        let requested = |offset: i64, bytes: i32| {
+            RequestedPartition::default().with_fetch_offset(offset).with_partition_max_bytes(bytes)
+        };
+        assert!(part.lacks_next_batch(&requested(2, 1), 70, 100));
+        for (offset, bytes, used) in [(3, 1, 70), (2, 0, 70), (2, 1, 100), (2, 1, 0)] {
+            assert!(!part.lacks_next_batch(&requested(offset, bytes), used, 100));
+        }
+        part.batches.push(Bytes::from_static(b"batch"));
+        assert!(!part.lacks_next_batch(&requested(2, 1), 70, 100));
+    }
 
     #[test]
     fn only_a_lost_batch_gets_a_code_that_consumers_report() {

@@ -16,6 +16,9 @@ use super::{READ_COMMITTED, check_epoch};
 use crate::api::{Api, RequestContext};
 use crate::error::code;
 
+/// The replica ID of a consumer. As in Kafka, the isolation level is ignored with any other.
+const CONSUMER_REPLICA_ID: i32 = -1;
+
 pub(crate) struct ListOffsets;
 
 impl Api for ListOffsets {
@@ -27,7 +30,8 @@ impl Api for ListOffsets {
     type Response = ListOffsetsResponse;
 
     async fn handle(call: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
-        let read_committed = request.isolation_level == READ_COMMITTED;
+        let read_committed = request.isolation_level == READ_COMMITTED
+            && request.replica_id.0 == CONSUMER_REPLICA_ID;
         let mut queries = Vec::new();
         for topic in &request.topics {
             queries.extend(topic.partitions.iter().map(|it| query(&topic.name, it)));

@@ -164,3 +164,12 @@ async fn metadata_finds_a_topic_by_id_whatever_its_name_field_is() {
         assert_eq!(found, [(0, id)]);
     }
 }
+
+#[tokio::test]
+async fn a_topic_without_name_and_id_is_unknown_and_the_brokers_are_still_listed() {
+    let node = TestNode::start(Options::default()).await;
+    let topic = MetadataRequestTopic::default().with_name(None);
+    let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+    let response = node.connect().await.call(12, &request).await;
+    assert_eq!((response.topics[0].error_code, response.brokers.len()), (100, 1));
+}

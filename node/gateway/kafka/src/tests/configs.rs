@@ -84,7 +84,10 @@ async fn topic_configs_are_described_and_altered_in_every_version() {
         ] {
             assert_eq!(value(&configs, name).0, expected, "{name}");
         }
-        assert_eq!(value(&configs, "retention.ms").2, [("log.retention.ms", 5)]);
+        assert_eq!(value(&configs, "retention.bytes").2, [("log.retention.bytes", 5)]);
+        for name in ["retention.ms", "flush.ms", "segment.jitter.ms", "remote.storage.enable"] {
+            assert!(value(&configs, name).2.is_empty(), "{name}");
+        }
         assert!(configs.iter().all(|one| !one.read_only && !one.is_sensitive));
         let typed = configs.iter().all(|one| one.config_type != 0 && one.documentation.is_some());
         assert_eq!(typed, version >= 3);
@@ -95,7 +98,7 @@ async fn topic_configs_are_described_and_altered_in_every_version() {
         assert_eq!(set(&mut client, alter_version, "cleanup.policy", 2, "archive").await, 40);
         assert_eq!(set(&mut client, alter_version, "segment.bytes", 0, "1000000").await, 0);
         let configs = describe(&mut client, version, TOPIC, "orders").await;
-        let sources = vec![("retention.ms", 1), ("log.retention.ms", 5)];
+        let sources = vec![("retention.ms", 1)];
         assert_eq!(value(&configs, "retention.ms"), ("9000", 1, sources));
 
         // `AlterConfigs` resets the configs that it does not list.
@@ -169,7 +172,7 @@ async fn compacted_topics_are_created_altered_and_copied() {
 }
 
 #[tokio::test]
-async fn accepted_configs_are_described_as_they_were_given() {
+async fn accepted_configs_are_described_as_set_on_the_topic() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
     let given = [
@@ -189,6 +192,7 @@ async fn accepted_configs_are_described_as_they_were_given() {
     assert_eq!(listed.collect::<Vec<_>>(), given);
     let configs = describe(&mut client, 4, TOPIC, "orders").await;
     for (name, expected) in given {
+        let expected = if expected == "0.10" { "0.1" } else { expected };
         let (value, source, _) = value(&configs, name);
         assert_eq!((value, source), (expected, 1), "{name}");
     }
@@ -199,7 +203,7 @@ async fn accepted_configs_are_described_as_they_were_given() {
     let native = [("dirty_ratio_min".to_owned(), "0.2".to_owned())].into();
     node.session().alter_topic("orders", native, Vec::new(), false).await.unwrap();
     let configs = describe(&mut client, 4, TOPIC, "orders").await;
-    assert_eq!(value(&configs, "segment.ms"), ("604800000", 5, vec![("log.roll.ms", 5)]));
+    assert_eq!(value(&configs, "segment.ms"), ("604800000", 5, Vec::new()));
     assert_eq!(value(&configs, "flush.ms").0, "7");
     assert_eq!(value(&configs, "min.cleanable.dirty.ratio").0, "0.2");
 
@@ -333,11 +337,11 @@ async fn configs_of_kafka_4_4_are_accepted_by_all_three_calls() {
         (THROTTLED, &long_list),
         ("max.decompressed.message.bytes", "2147483639"),
         ("max.message.bytes", "2147483647"),
-        ("min.cleanable.dirty.ratio", "0.25d"),
+        ("min.cleanable.dirty.ratio", "0.25"),
         ("remote.copy.lag.bytes", "1"),
         ("remote.copy.lag.ms", "-1"),
         ("retention.bytes", "-2"),
-        ("retention.ms", "+9223372036854775807"),
+        ("retention.ms", "9223372036854775807"),
         ("unclean.leader.election.enable", "true"),
     ];
     let configs = given.map(|(name, value)| config(name, value)).to_vec();
@@ -376,4 +380,27 @@ async fn an_empty_list_of_names_selects_all_configs() {
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let count = client.call(4, &request).await.results[0].configs.len();
     assert_eq!(count, describe(&mut client, 4, NODE, "1").await.len());
+}
+
+#[tokio::test]
+async fn values_are_described_as_kafka_prints_their_types() {
+    let node = TestNode::start(Options::default()).await;
+    let mut client = node.connect().await;
+    create(&mut client, 7, vec![new_topic("orders")]).await;
+    for (name, given, expected) in [
+        ("min.cleanable.dirty.ratio", "0", "0.0"),
+        ("min.cleanable.dirty.ratio", "1", "1.0"),
+        ("min.cleanable.dirty.ratio", "0.250d", "0.25"),
+        ("min.cleanable.dirty.ratio", "0.0001", "1.0E-4"),
+        ("retention.ms", "+9223372036854775807", "9223372036854775807"),
+        ("flush.ms", "007", "7"),
+        ("preallocate", "TRUE", "true"),
+        ("cleanup.policy", "delete , compact,delete", "delete,compact"),
+    ] {
+        assert_eq!(set(&mut client, 1, name, 0, given).await, 0, "{name}={given}");
+        let configs = describe(&mut client, 4, TOPIC, "orders").await;
+        let one = configs.iter().find(|one| *one.name == *name).expect("the config is described");
+        assert_eq!(one.value.as_deref(), Some(expected));
+        assert_eq!(one.synonyms[0].value, one.value);
+    }
 }

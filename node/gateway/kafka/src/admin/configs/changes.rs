@@ -254,7 +254,7 @@ fn closest_supported(name: &str, number: i64) -> i64 {
 }
 
 /// Returns the items of a comma-separated list.
-fn items(list: &str) -> impl Iterator<Item = &str> {
+pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 

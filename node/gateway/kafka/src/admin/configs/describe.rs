@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::entry::{self, ConfigEntry, ConfigSource};
-use super::{dynamic, node, resource};
+use super::{canonical, dynamic, node, resource, table};
 use crate::admin::placement::Placement;
 use crate::admin::{AdminError, error_fields};
 use crate::api::{Api, RequestContext};
@@ -36,7 +36,8 @@ impl Api for DescribeConfigs {
             if let Some(names) = requested.configuration_keys.as_ref().filter(|it| !it.is_empty()) {
                 found.retain(|one| names.iter().any(|name| **name == *one.name));
             }
-            let configs = found.into_iter().map(|one| {
+            let configs = found.into_iter().map(|mut one| {
+                one.value = canonical::value(one.kind, &one.value);
                 let is_read_only = match requested.resource_type {
                     resource::NODE => !dynamic::is_alterable(one.name),
                     _ => one.is_role(),
@@ -85,7 +86,7 @@ async fn settings(
 }
 
 /// Returns the `synonyms` of a config in a DescribeConfigs response: its explicitly set value, if
-/// any, and then its default.
+/// any, and then its default, if Kafka lists it.
 fn synonyms(one: &ConfigEntry) -> Vec<DescribeConfigsSynonym> {
     let synonym = |name: &str, value: &str, source: ConfigSource| {
         DescribeConfigsSynonym::default()
@@ -96,7 +97,7 @@ fn synonyms(one: &ConfigEntry) -> Vec<DescribeConfigsSynonym> {
     let (default, value) = &one.default;
     let explicit =
         (one.source != ConfigSource::Default).then(|| synonym(one.name, &one.value, one.source));
-    let default =
-        (one.source != ConfigSource::Node).then(|| synonym(default, value, ConfigSource::Default));
+    let has_default = one.source != ConfigSource::Node && !table::omits_default_synonym(one.name);
+    let default = has_default.then(|| synonym(default, value, ConfigSource::Default));
     explicit.into_iter().chain(default).collect()
 }

@@ -341,6 +341,13 @@ pub(super) fn kafka_value(value_map: &[ValueMapping], native_value: &str) -> std
     word.map_or(native_value, |(word, _)| *word).to_owned()
 }
 
+/// Whether the synonyms of a topic config omit its default. In Kafka, they do if it has no broker
+/// config, or one that is null by default.
+pub(super) fn omits_default_synonym(name: &str) -> bool {
+    matches!(name, "flush.ms" | "retention.ms" | "segment.jitter.ms" | "segment.ms")
+        || !name.starts_with("kontiki.") && find(name).is_some_and(|row| row.default.is_empty())
+}
+
 /// Looks up a topic config by its Kafka name.
 pub(super) fn find(name: &str) -> Option<&'static ConfigDefinition> {
     TOPIC.iter().find(|row| row.name == name)

@@ -44,6 +44,8 @@ pub(super) struct PartitionResult {
     pub(super) log_start: i64,
     /// The producer id and first offset of each aborted transaction, sorted by first offset.
     pub(super) aborted: Vec<(i64, i64)>,
+    /// Whether the next batch did not fit. As in Kafka, `aborted` is then written as null.
+    pub(super) is_withheld: bool,
     /// The current leader and its epoch, if the client's metadata is stale.
     pub(super) leader: Option<(BrokerId, i32)>,
     pub(super) batches: Vec<Bytes>,
@@ -58,6 +60,7 @@ impl PartitionResult {
             last_stable: -1,
             log_start: -1,
             aborted: Vec::new(),
+            is_withheld: false,
             leader: None,
             batches: Vec::new(),
         }
@@ -159,7 +162,7 @@ impl PartitionResult {
         if version >= 5 {
             to.put_i64(self.log_start);
         }
-        if read_committed {
+        if read_committed && !self.is_withheld {
             encoding.put_length(to, self.aborted.len());
             for (producer, first_offset) in self.aborted {
                 to.put_i64(producer);
@@ -211,7 +214,7 @@ mod tests {
         AbortedTransaction, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
     };
     use kafka_protocol::messages::{FetchResponse, ProducerId};
-    use kafka_protocol::protocol::{Encodable as _, StrBytes};
+    use kafka_protocol::protocol::{Decodable as _, Encodable as _, StrBytes};
 
     use super::*;
 
@@ -280,6 +283,20 @@ mod tests {
             .with_throttle_time_ms(3)
             .with_responses(vec![topic])
             .with_node_endpoints(endpoints)
+    }
+
+    #[test]
+    fn a_withheld_partition_has_a_null_list_of_aborted_transactions() {
+        let mut response = FetchResult { read_committed: true, ..sample_response() };
+        response.topics[0].partitions[1].is_withheld = true;
+        let mut frame = Frame::new(0, 0);
+        assert_eq!(response.write(12, &mut frame), Ok(true));
+        let mut written = frame.finish();
+        let mut written = written.copy_to_bytes(written.remaining()).split_off(8);
+        let decoded = FetchResponse::decode(&mut written, 12).expect("a valid response");
+        let partitions = &decoded.responses[0].partitions;
+        assert!(partitions[0].aborted_transactions.is_some());
+        assert!(partitions[1].aborted_transactions.is_none());
     }
 
     #[test]

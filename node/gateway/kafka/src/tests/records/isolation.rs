@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{DescribeProducersRequest, ListOffsetsRequest};
+use kafka_protocol::messages::{BrokerId, DescribeProducersRequest, ListOffsetsRequest};
 use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::Session;
 use kontiki_broker::transactions::{Decision, ProducerIdentity};
@@ -36,10 +36,16 @@ async fn begin(
     producer
 }
 
-async fn list_offset(client: &mut Client, isolation_level: i8, timestamp: i64) -> i64 {
+async fn list_offset(
+    client: &mut Client,
+    replica: i32,
+    isolation_level: i8,
+    timestamp: i64,
+) -> i64 {
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
     let topic = ListOffsetsTopic::default().with_name(topic()).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_isolation_level(isolation_level);
+    let request = request.with_replica_id(BrokerId(replica));
     client.call(7, &request.with_topics(vec![topic])).await.topics[0].partitions[0].offset
 }
 
@@ -70,7 +76,11 @@ async fn read_committed_stops_at_an_open_transaction_and_lists_the_aborted_ones(
     for (timestamp, expected) in [(-1, [5, 4]), (-2, [0, 0]), (-3, [4, -1]), (TIME_MS + 1, [4, -1])]
     {
         for (level, expected) in (0..).zip(expected) {
-            assert_eq!(list_offset(&mut client, level, timestamp).await, expected, "{timestamp}");
+            assert_eq!(
+                list_offset(&mut client, -1, level, timestamp).await,
+                expected,
+                "{timestamp}"
+            );
         }
     }
     let partition = TopicRequest::default().with_name(topic()).with_partition_indexes(vec![0]);
@@ -81,5 +91,15 @@ async fn read_committed_stops_at_an_open_transaction_and_lists_the_aborted_ones(
     for producer in producers {
         let is_open = producer.producer_id.0 == open.id.0.cast_signed();
         assert_eq!(producer.current_txn_start_offset, if is_open { 4 } else { -1 });
+    }
+}
+
+#[tokio::test]
+async fn only_a_consumer_lists_offsets_with_its_isolation_level() {
+    let (node, mut client) = setup().await;
+    begin(&node.session(), &mut client, "open", TIME_MS).await;
+    for (replica, end, first) in [(-1, 0, -1), (-2, 1, 0), (0, 1, 0), (7, 1, 0)] {
+        assert_eq!(list_offset(&mut client, replica, 1, -1).await, end, "{replica}");
+        assert_eq!(list_offset(&mut client, replica, 1, TIME_MS).await, first, "{replica}");
     }
 }

@@ -116,3 +116,15 @@ async fn lists_are_filtered_by_state_producer_duration_and_pattern() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn adding_no_partitions_begins_a_transaction() {
+    let (node, mut client) = setup().await;
+    let mut producer = Producer::init(&mut client, "t", Variant::Old).await;
+    for (commits, state) in [(true, "CompleteCommit"), (false, "CompleteAbort")] {
+        assert!(producer.add(&mut client, 3, &[]).await.is_empty());
+        assert_eq!(describe(&mut client, "t").await.transaction_state.as_str(), "Ongoing");
+        assert_eq!(producer.end(&mut client, commits).await, 0);
+        await_state(&node, "t", state).await;
+    }
+}

@@ -91,3 +91,24 @@ async fn after_a_rebalance_the_old_owner_cannot_commit_and_the_new_one_waits() {
         assert_eq!(fetch_offset(&mut client, true).await, (0, 5));
     }
 }
+
+#[tokio::test]
+async fn the_producer_is_checked_after_the_topic_and_before_the_size_of_metadata() {
+    let (_node, mut client) = setup().await;
+    let fenced = Producer::init(&mut client, "t", Variant::Kip890).await;
+    let mut producer = Producer::init(&mut client, "t", Variant::Kip890).await;
+    let unknown = Producer { id: producer.id + 1_000, ..producer.clone() };
+    for (sender, version, code) in
+        [(&unknown, 3, 49), (&fenced, 5, 47), (&producer, 3, 48), (&producer, 5, 12)]
+    {
+        let mut request = sender.offset_request(5);
+        request.topics[0].partitions[0].committed_metadata = Some(text("x".repeat(5_000)));
+        assert_eq!(commit_offset(&mut client, version, &request).await, code);
+    }
+    let mut request = unknown.offset_request(5);
+    request.topics[0].name = topic("missing");
+    assert_eq!(commit_offset(&mut client, 5, &request).await, 3);
+    assert_eq!(describe(&mut client, "t").await.transaction_state.as_str(), "Ongoing");
+    assert_eq!(producer.commit(&mut client).await, 0);
+    assert_eq!(fetch_offset(&mut client, true).await, (0, -1));
+}
