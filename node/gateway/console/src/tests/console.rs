@@ -97,6 +97,8 @@ async fn console_shows_only_what_the_user_may_describe() {
 
     assert_eq!(node.names("/api/queues", ROOT).await.len(), 3);
     assert_eq!(node.names("/api/shards", ROOT).await, ["0 (catalog)", "1", "2"]);
+    assert_eq!(node.view("/api/shards", ANN).await["autopilot"], Value::Null);
+    assert_eq!(node.view("/api/shards", ROOT).await["autopilot"]["moves_total"], 0);
 }
 
 #[tokio::test]

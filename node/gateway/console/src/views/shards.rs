@@ -1,14 +1,25 @@
-//! The shards page: leaders and replica states.
+//! The shards page: leaders, replica states and replica moves.
+
+mod autopilot;
 
 use kontiki_broker::Error;
 use kontiki_broker::cluster::{ReplicaDescription, ReplicaState, ShardDescription};
 use serde::Serialize;
 
-use super::Badge;
-use crate::list::{Column, ListQuery};
+use self::autopilot::Autopilot;
+use super::{Badge, sort_key};
+use crate::list::{Column, ListPage, ListQuery};
 use crate::request::{Route, ViewRequest, route};
 
 pub(super) const ROUTES: &[Route] = &[route!(Status "shards" => sync view)];
+
+#[derive(Serialize)]
+struct Shards {
+    #[serde(flatten)]
+    list: ListPage<Row>,
+    /// Null if the user may not describe the cluster, or if the node knows no shards yet.
+    autopilot: Option<Autopilot>,
+}
 
 #[derive(Debug, Clone, Serialize)]
 struct Row {
@@ -17,16 +28,20 @@ struct Row {
     leader: Option<u32>,
     replicas: Vec<Badge>,
     partitions: u32,
+    /// The approximate size of one replica on disk.
+    size_bytes: Option<u64>,
+    is_pinned: bool,
     term: u64,
     /// How unhealthy the shard is, for sorting; 0 is healthy.
     #[serde(skip)]
     trouble: u8,
 }
 
-const COLUMNS: [Column<Row>; 4] = [
+const COLUMNS: [Column<Row>; 5] = [
     ("trouble", |row| row.trouble.into()),
     ("leader", |row| row.leader.map_or(0.0, f64::from)),
     ("partitions", |row| row.partitions.into()),
+    ("size", |row| sort_key(row.size_bytes.map(|bytes| bytes as f64))),
     ("term", |row| row.term as f64),
 ];
 
@@ -36,7 +51,8 @@ fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let shards = cluster.as_ref().map(|cluster| cluster.shards.as_slice()).unwrap_or_default();
     let rows: Vec<Row> = shards.iter().map(row).collect();
     let list = query.select(rows.iter(), |row| &row.name, &COLUMNS, Row::clone)?;
-    request.render(cluster.as_deref(), list)
+    let autopilot = cluster.as_deref().filter(|_| !shards.is_empty()).map(Autopilot::of);
+    request.render(cluster.as_deref(), Shards { list, autopilot })
 }
 
 fn row(shard: &ShardDescription) -> Row {
@@ -56,6 +72,8 @@ fn row(shard: &ShardDescription) -> Row {
         leader: shard.leader.map(|node| node.0),
         replicas: shard.replicas.iter().map(replica).collect(),
         partitions: shard.partitions,
+        size_bytes: shard.size_bytes,
+        is_pinned: shard.is_pinned,
         term: shard.term,
         trouble,
     }

@@ -141,22 +141,26 @@ export function Pager({ page, pages }: { page: number; pages: number }): VNode |
   );
 }
 
-interface ListProps<T> extends Omit<TableProps<T>, 'rows'> {
+interface ListProps<T, Extra> extends Omit<TableProps<T>, 'rows'> {
   /** The route under `/api/`. */
   path: string;
   params?: Params;
   /** Milliseconds between requests, for a costly route. */
   intervalMs?: number;
+  /** Renders the response's other fields above the list. */
+  header?: (response: Extra) => ComponentChildren;
 }
 
 /** A searchable list. It uses the query parameters `search`, `sort`, `page` and `size`. */
-export function List<T>({ path, params, intervalMs, empty, ...table }: ListProps<T>): VNode {
+export function List<T, Extra = unknown>(props: ListProps<T, Extra>): VNode {
+  const { path, params, intervalMs, empty, header, ...table } = props;
   const { search, sort, page, size } = useQuery();
   const query = { ...params, search, sort, page, size };
-  const state = useApi<ListPage<T>>(path, query, { intervalMs, keepsData: true });
+  const state = useApi<ListPage<T> & Extra>(path, query, { intervalMs, keepsData: true });
   const { found, total } = state.data ?? {};
   return (
     <>
+      {state.data && header?.(state.data)}
       <Search label={`Search ${table.label.toLowerCase()}`}>
         <p class="hint" role="status">
           {state.data &&

@@ -1,10 +1,11 @@
-// The leader and replicas of each shard.
+// The leader and replicas of each shard, and the moves of replicas.
 
 import type { VNode } from 'preact';
 import { Page } from '../../components/page';
 import { type Column, List } from '../../components/table';
 import { Badges, Name, type Note } from '../../components/text';
-import { count } from '../../format';
+import { bytes, count } from '../../format';
+import { type Autopilot, AutopilotSection } from './autopilot';
 
 interface Shard {
   name: string;
@@ -12,6 +13,8 @@ interface Shard {
   leader: number | null;
   replicas: Note[];
   partitions: number;
+  size_bytes: number | null;
+  is_pinned: boolean;
   term: number;
 }
 
@@ -23,6 +26,7 @@ const COLUMNS: Column<Shard>[] = [
       <>
         <Name name={shard.name} />
         <Badges notes={shard.notes} />
+        {shard.is_pinned && <Badges notes={[{ level: 'plain', text: 'pinned' }]} />}
       </>
     ),
   },
@@ -46,6 +50,13 @@ const COLUMNS: Column<Shard>[] = [
     cell: (shard) => count(shard.partitions),
   },
   {
+    title: 'Size',
+    sort: '-size',
+    hint: 'Approximate size of one replica on disk',
+    isNumber: true,
+    cell: (shard) => bytes(shard.size_bytes),
+  },
+  {
     title: 'Term',
     sort: '-term',
     hint: 'Raft term; increases with every election',
@@ -66,6 +77,16 @@ export function ShardsPage(): VNode {
         label="Shards"
         columns={COLUMNS}
         rowKey={(shard) => shard.name}
+        header={({ autopilot }: { autopilot: Autopilot | null }) =>
+          autopilot && (
+            <>
+              <AutopilotSection autopilot={autopilot} />
+              <div class="heading">
+                <h2>Leaders and replicas</h2>
+              </div>
+            </>
+          )
+        }
         empty="Viewing shards requires permission to describe the cluster."
       />
     </Page>
