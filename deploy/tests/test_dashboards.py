@@ -21,6 +21,7 @@ from typing import Any
 
 import pytest
 import yaml
+from test_queue_scaling import TRIGGER
 
 ROOT = Path(__file__).parents[2]
 RULES = ROOT / "deploy/prometheus/rules/kontiki.yml"
@@ -95,7 +96,7 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     base = free_port(tuple(10 * node + port for node in range(3) for port in range(3)))
     nodes = [f"127.0.0.1:{base + 10 * node}" for node in range(3)]
     pages = [f"127.0.0.1:{base + 10 * node + 2}" for node in range(3)]
-    targets = [{"targets": pages, "labels": {"namespace": "test"}}]
+    targets = [{"targets": pages, "labels": {"namespace": "kontiki"}}]
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
         "rule_files": [str(RULES)],
@@ -164,3 +165,10 @@ def test_every_panel_shows_something(prometheus: str) -> None:
         }
         time.sleep(0.5)
     assert sorted(silent) == []
+
+
+def test_the_scaling_example_finds_its_queue(prometheus: str) -> None:
+    until = time.monotonic() + PATIENCE_S
+    while not (found := ask(prometheus, TRIGGER["query"])) and time.monotonic() < until:
+        time.sleep(0.5)
+    assert len(found) == 1
