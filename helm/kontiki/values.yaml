@@ -8,6 +8,19 @@ replicas: 3
 # cannot be removed again. 0 adds none.
 scaleOutShardsPerNode: 0
 
+# A HorizontalPodAutoscaler that adds nodes, from `replicas` up to maxReplicas, and never removes
+# any. Requires Kubernetes 1.23 or later, and the autopilot's mode `balance`.
+autoscaling:
+  enabled: false
+  maxReplicas: 7
+  # Average CPU usage of the nodes above which a node is added, such as 2 or 1500m.
+  cpuPerNode: 2
+  # Metrics of the HorizontalPodAutoscaler, instead of cpuPerNode.
+  metrics: []
+  # Whether the StatefulSet has no `replicas`. Must be set for an installation: false with Helm and
+  # Flux, which look up the current size; true with Argo CD and `helm template`, which cannot.
+  omitReplicas: null
+
 image:
   repository: kontiki
   # Image tag. Default: the chart's appVersion.

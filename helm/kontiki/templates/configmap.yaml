@@ -1,4 +1,5 @@
 {{- $name := include "kontiki.name" . }}
+{{- /* Without the autoscaler's nodes: bootstrap waits for every member, and other nodes join. */}}
 {{- $members := list }}
 {{- range $i := until (int .Values.replicas) }}
 {{- $members = append $members (printf "%d=%s-%d.%s:9641" (add1 $i) $name $i (include "kontiki.domain" $)) }}

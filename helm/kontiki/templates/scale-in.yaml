@@ -3,8 +3,10 @@ rollback stops before any object is changed.
 
 A rollback runs the hooks that were rendered for its target revision, when the later size was not
 known. Therefore every revision has this job, and it asks the cluster which nodes exist. */}}
-{{- $upgrade := gt (include "kontiki.running" . | int) (int .Values.replicas) }}
-{{- $args := list "cluster" "remove-node" "--above" (toString .Values.replicas) "--wait" "24h" }}
+{{- if not (include "kontiki.omitsSize" .) }}
+{{- $size := include "kontiki.size" . }}
+{{- $upgrade := gt (include "kontiki.running" . | int) (int $size) }}
+{{- $args := list "cluster" "remove-node" "--above" $size "--wait" "24h" }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -16,3 +18,4 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   {{- include "kontiki.scaleJob" (dict "root" . "containers" (list (dict "name" "remove-nodes" "args" $args))) | nindent 2 }}
+{{- end }}

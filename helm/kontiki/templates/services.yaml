@@ -63,7 +63,7 @@ spec:
       protocol: TCP
       targetPort: page
 {{- if .Values.external.enabled }}
-{{- range $i := until (int .Values.replicas) }}
+{{- range $i := until (include "kontiki.sizeMax" . | int) }}
 ---
 apiVersion: v1
 kind: Service

@@ -9,8 +9,13 @@ metadata:
   labels: {{- include "kontiki.labels" . | nindent 4 }}
   annotations:
     kontiki/fixed: {{ include "kontiki.fixed" . | fromYaml | toJson | quote }}
+    {{- if include "kontiki.autoscaling" . }}
+    kontiki/autoscaled: "true"
+    {{- end }}
 spec:
-  replicas: {{ int .Values.replicas }}
+  {{- if not (include "kontiki.omitsSize" .) }}
+  replicas: {{ include "kontiki.size" . }}
+  {{- end }}
   serviceName: {{ include "kontiki.nodes" . }}
   # OrderedReady would deadlock: the first node needs its peers to become ready.
   podManagementPolicy: Parallel
