@@ -32,7 +32,7 @@ panels:
   - title: Moving
     kind: stat
     unit: short
-    about: Shards being moved to other nodes because a node was added or is being removed. Returns to 0 automatically.
+    about: Shards being moved to other nodes by the autopilot or an operator. Returns to 0 unless a move is blocked.
     queries: {shards: 'max(kontiki_cluster_shards_moving{@} and kontiki_cluster_shards{@} > 0)'}
   - title: Failed replicas
     kind: stat
@@ -50,6 +50,22 @@ panels:
     about: Elections won by each node per interval, including leadership transfers. Should be 0, except during restarts.
     queries: {"{{instance}}": 'increase(kontiki_raft_elections_won_total{@}[@])'}
     runbook: unstable-leaders
+  - title: Replica moves
+    unit: short
+    about: >-
+      Shards being moved, and necessary moves that may wait until an operator acts. Blocked moves should be 0;
+      `kontiki cluster autopilot` shows what they wait for.
+    queries:
+      moving: 'max(kontiki_cluster_shards_moving{@} and kontiki_cluster_shards{@} > 0)'
+      blocked: 'max(kontiki_cluster_moves_blocked{@} and kontiki_cluster_shards{@} > 0)'
+    runbook: missing-replicas
+  - title: Autopilot mode
+    unit: short
+    about: >-
+      0 is off, 1 is repair, and 2 is balance. At 0, the replicas of a node that stays down are not replaced.
+      Below 2, new nodes are not filled. Set it with `kontiki cluster autopilot`.
+    queries:
+      "0 off, 1 repair, 2 balance": 'min(kontiki_cluster_autopilot_mode{@} and kontiki_cluster_shards{@} > 0)'
   - title: Replication lag
     unit: short
     about: >-
