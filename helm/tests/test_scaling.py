@@ -79,7 +79,7 @@ def scale_in(nodes: int) -> list[str]:
 
 def scale_out(nodes: int) -> list[str]:
     keep = "remove-node --above 0 --cancel"
-    return [keep, f"health --nodes {nodes} --wait 1h", "rebalance --wait 24h"]
+    return [keep, f"health --nodes {nodes} --wait 24h", "rebalance --wait 24h"]
 
 
 def test_a_rollback_to_any_revision_moves_the_data(tmp_path: Path) -> None:

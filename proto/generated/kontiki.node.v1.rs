@@ -617,6 +617,12 @@ pub struct StatusResponse {
     /// The first record batches that the node cannot read, lost ones first.
     #[prost(message, repeated, tag = "13")]
     pub damaged_batches: ::prost::alloc::vec::Vec<status_response::DamagedBatch>,
+    /// The members to which the node has no connection. Not set by older releases.
+    #[prost(uint32, repeated, tag = "14")]
+    pub unreachable_nodes: ::prost::alloc::vec::Vec<u32>,
+    /// On the catalog's leader: the most urgent replica moves that cannot start.
+    #[prost(message, repeated, tag = "15")]
+    pub waiting_moves: ::prost::alloc::vec::Vec<status_response::WaitingMove>,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {
@@ -664,6 +670,9 @@ pub mod status_response {
         /// Whether the replica has a damaged batch of which another replica may have an intact copy.
         #[prost(bool, tag = "16")]
         pub awaits_repair: bool,
+        /// The approximate size of the replica on disk; absent if it has not been measured.
+        #[prost(uint64, optional, tag = "17")]
+        pub size_bytes: ::core::option::Option<u64>,
     }
     /// Nested message and enum types in `Shard`.
     pub mod shard {
@@ -711,6 +720,20 @@ pub mod status_response {
                 }
             }
         }
+    }
+    /// See kontiki.v1.ShardMove.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct WaitingMove {
+        #[prost(uint32, tag = "1")]
+        pub shard: u32,
+        #[prost(uint32, optional, tag = "2")]
+        pub from_node: ::core::option::Option<u32>,
+        #[prost(string, tag = "3")]
+        pub reason: ::prost::alloc::string::String,
+        #[prost(string, tag = "4")]
+        pub waits_for: ::prost::alloc::string::String,
+        #[prost(bool, tag = "5")]
+        pub blocked: bool,
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Lag {

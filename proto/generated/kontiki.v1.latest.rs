@@ -8799,6 +8799,13 @@ pub struct ShardDescription {
     pub partitions: u32,
     #[prost(message, optional, tag = "7")]
     pub health: ::core::option::Option<ShardHealth>,
+    /// The approximate size of one replica on disk; absent if it is unknown.
+    #[prost(uint64, optional, tag = "8")]
+    pub size_bytes: ::core::option::Option<u64>,
+    /// Whether MoveShard or a Kafka reassignment has chosen the nodes since the last Rebalance. The
+    /// autopilot then moves a replica only off a node that is down or nearly full.
+    #[prost(bool, tag = "9")]
+    pub pinned: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeClusterResponse {
@@ -8819,6 +8826,11 @@ pub struct DescribeClusterResponse {
     /// Cluster health as seen by the responding node.
     #[prost(message, optional, tag = "7")]
     pub health: ::core::option::Option<crate::v1::ClusterHealth>,
+    #[prost(enumeration = "crate::v1::AutopilotMode", tag = "8")]
+    pub autopilot: i32,
+    /// All running replica moves, followed by up to 100 that cannot start.
+    #[prost(message, repeated, tag = "9")]
+    pub moves: ::prost::alloc::vec::Vec<crate::v1::ShardMove>,
 }
 /// Generated server implementations.
 pub mod cluster_server {
@@ -8898,6 +8910,15 @@ pub mod cluster_server {
             request: tonic::Request<crate::v1::RebalanceRequest>,
         ) -> impl Future<Output = std::result::Result<
             tonic::Response<crate::v1::RebalanceResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
+        /// feature level 9.
+        fn set_autopilot(
+            &self,
+            request: tonic::Request<crate::v1::SetAutopilotRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SetAutopilotResponse>,
             tonic::Status,
         >> + std::marker::Send;
         /// Raises the feature level, enabling features that older releases do not support. Every node must
@@ -9333,6 +9354,51 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RebalanceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Cluster/SetAutopilot" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetAutopilotSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<crate::v1::SetAutopilotRequest>
+                    for SetAutopilotSvc<T> {
+                        type Response = crate::v1::SetAutopilotResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::SetAutopilotRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::set_autopilot(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetAutopilotSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -11996,6 +12062,32 @@ pub mod cluster_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "Rebalance"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
+        /// feature level 9.
+        pub async fn set_autopilot(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::SetAutopilotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SetAutopilotResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Cluster/SetAutopilot",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Cluster", "SetAutopilot"));
             self.inner.unary(req, path, codec).await
         }
         /// Raises the feature level, enabling features that older releases do not support. Every node must

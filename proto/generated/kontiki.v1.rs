@@ -17849,6 +17849,30 @@ pub struct ShardDescription {
     #[prost(message, optional, tag = "7")]
     pub health: ::core::option::Option<ShardHealth>,
 }
+/// A replica move that is running or waiting. `ShardHealth.copies` has the progress of its copy.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardMove {
+    #[prost(uint32, tag = "1")]
+    pub shard: u32,
+    /// Ids of the nodes that lose a replica.
+    #[prost(uint32, repeated, tag = "2")]
+    pub from_nodes: ::prost::alloc::vec::Vec<u32>,
+    /// Ids of the nodes that get a replica; empty until the move starts.
+    #[prost(uint32, repeated, tag = "3")]
+    pub to_nodes: ::prost::alloc::vec::Vec<u32>,
+    /// Machine-readable reason, such as "node_down". Later releases may add reasons.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub started: bool,
+    /// Human-readable description of the condition that delays the move; empty if there is none.
+    #[prost(string, tag = "6")]
+    pub waits_for: ::prost::alloc::string::String,
+    /// Whether the move is necessary, and that condition may last until an operator acts.
+    #[prost(bool, tag = "7")]
+    pub blocked: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Problem {
     #[prost(enumeration = "Severity", tag = "1")]
@@ -18020,6 +18044,15 @@ pub mod rebalance_response {
         pub to: u32,
     }
 }
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAutopilotRequest {
+    #[prost(enumeration = "AutopilotMode", tag = "1")]
+    pub mode: i32,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAutopilotResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaiseFeatureLevelRequest {
     /// New feature level; 0 means the highest that the responding node supports.
@@ -18101,6 +18134,44 @@ impl ReplicaState {
             "REPLICA_STATE_BEHIND" => Some(Self::Behind),
             "REPLICA_STATE_UNREACHABLE" => Some(Self::Unreachable),
             "REPLICA_STATE_REBUILDING" => Some(Self::Rebuilding),
+            _ => None,
+        }
+    }
+}
+/// Each mode includes the previous one.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AutopilotMode {
+    /// Reported by releases without an autopilot.
+    Unspecified = 0,
+    /// Only rebuilds lost replicas, and drains the nodes that are being removed.
+    Off = 1,
+    /// Replaces the replicas of nodes that stay down, and adds missing replicas.
+    Repair = 2,
+    /// Separates racks, relieves full disks and fills new nodes.
+    Balance = 3,
+}
+impl AutopilotMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "AUTOPILOT_MODE_UNSPECIFIED",
+            Self::Off => "AUTOPILOT_MODE_OFF",
+            Self::Repair => "AUTOPILOT_MODE_REPAIR",
+            Self::Balance => "AUTOPILOT_MODE_BALANCE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "AUTOPILOT_MODE_UNSPECIFIED" => Some(Self::Unspecified),
+            "AUTOPILOT_MODE_OFF" => Some(Self::Off),
+            "AUTOPILOT_MODE_REPAIR" => Some(Self::Repair),
+            "AUTOPILOT_MODE_BALANCE" => Some(Self::Balance),
             _ => None,
         }
     }

@@ -5,6 +5,7 @@
 //! paused, so all copies show the same moment. Resuming fails if the pause timed out or the leader
 //! changed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use kontiki_proto::node::snapshot_part::Row;
 use kontiki_storage::engine::KeyRange;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::payload::Payloads;
-use kontiki_storage::{Error, key, range};
+use kontiki_storage::{Error, Family, key, range};
 use tokio::time::Instant;
 
 use crate::error::ReadError;
@@ -67,6 +68,18 @@ impl RaftNode {
     /// Limits the bytes per second of this node's copies further than its options do.
     pub fn throttle_copies(&self, bytes_per_second: Option<u64>) {
         self.0.source.throttle(bytes_per_second);
+    }
+
+    /// Returns the approximate disk space that a copy of each local replica needs. May read files.
+    #[must_use]
+    pub fn replica_sizes(&self) -> BTreeMap<ShardId, u64> {
+        let staging = &self.0.staging;
+        let payloads = staging.accounting.bytes_by_shard();
+        let size = |shard: ShardId| {
+            let rows = staging.engine.file_bytes(Family::State, &key::shard_state(shard));
+            (shard, rows + payloads.get(&shard).copied().unwrap_or(0))
+        };
+        self.shards().iter().map(Shard::id).map(size).collect()
     }
 
     /// Pauses writes to a shard that this node leads, so that it can be copied for a backup. The

@@ -97,6 +97,16 @@ impl Accounting {
         totals.range(from..).take_while(|((of, _), _)| *of == segment).map(|(_, bytes)| bytes).sum()
     }
 
+    /// Returns the bytes that each shard uses in segment files.
+    #[must_use]
+    pub fn bytes_by_shard(&self) -> BTreeMap<ShardId, u64> {
+        let mut totals = BTreeMap::new();
+        for ((_, space), bytes) in self.lock().iter() {
+            *totals.entry(space.shard).or_default() += bytes;
+        }
+        totals
+    }
+
     /// Returns the copies of a shard's state that use any segment.
     #[must_use]
     pub fn spaces(&self, shard: ShardId) -> BTreeSet<Space> {

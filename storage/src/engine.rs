@@ -222,6 +222,11 @@ pub trait Engine: View {
     /// Returns the current resource usage.
     fn stats(&self) -> EngineStats;
 
+    /// Returns the approximate disk space of a key range; 0 in an engine without files.
+    fn file_bytes(&self, _: Family, _: &KeyRange) -> u64 {
+        0
+    }
+
     /// Resizes the file that reserves disk space for emergencies, shrinking it if the disk is full.
     /// Call this about once a second. Returns the free disk space in bytes.
     fn maintain_reserve(&self) -> u64 {

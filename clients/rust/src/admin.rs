@@ -107,8 +107,10 @@ impl Admin {
 
 calls! {
     impl LatestAdmin using latest;
-    /// Like [`Admin::describe_cluster`], and reports which replicas have halted.
+    /// Like [`Admin::describe_cluster`], and reports halted replicas and replica moves.
     LatestClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+    /// Selects the replica moves that the cluster starts by itself.
+    LatestClusterClient Always set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
     /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.
     LatestAccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
     /// Like [`Admin::describe_topic`], and reports each partition's last stable offset.

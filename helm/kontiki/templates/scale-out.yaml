@@ -3,7 +3,7 @@ rollbacks, as explained in scale-in.yaml. */}}
 {{- $name := include "kontiki.name" . }}
 {{- /* A scale-in that timed out is still removing nodes, which would never count as active. */}}
 {{- $keep := list "cluster" "remove-node" "--above" "0" "--cancel" }}
-{{- $wait := list "cluster" "health" "--nodes" (include "kontiki.size" .) "--wait" "1h" }}
+{{- $wait := list "cluster" "health" "--nodes" (include "kontiki.size" .) "--wait" "24h" }}
 {{- $spread := list "cluster" "rebalance" "--wait" "24h" }}
 apiVersion: batch/v1
 kind: Job

@@ -150,6 +150,7 @@ verbs! {
     KeepNode "keep_node" [Alter Cluster] ["cluster"],
     MoveShard "move_shard" [Alter Cluster] ["cluster"],
     TransferLeadership "transfer_leadership" [Alter Cluster] ["cluster"],
+    SetAutopilot "set_autopilot" [Alter Cluster] ["cluster"],
     AddShards "add_shards" [Alter Cluster] ["cluster"],
     Rebalance "rebalance" [Alter Cluster] ["cluster"],
     RaiseFeatureLevel "raise_feature_level" [Alter Cluster] ["cluster"],

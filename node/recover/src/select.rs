@@ -285,6 +285,8 @@ mod tests {
             incarnations: [(NodeId(1), 2), (NodeId(2), 1), (NodeId(3), 1)].into(),
             superseded: None,
             order: None,
+            reason: None,
+            pinned: None,
         };
         let replaced = |set: &[ReplicaId]| are_replaced(&vec![set.to_vec()], Some(&placement));
         assert!(replaced(&[id(1, 1), id(2, 1)]));

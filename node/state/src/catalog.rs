@@ -8,6 +8,7 @@
 pub mod access;
 mod added_shards;
 mod apply;
+mod autopilot;
 pub mod backup;
 mod changes;
 pub mod client_quota;
@@ -36,6 +37,7 @@ mod state;
 mod subscription;
 mod topic;
 
+pub use self::autopilot::{AutopilotMode, MoveReason};
 pub use self::cluster::{
     BINDINGS_MAX, CatalogVersion, Cluster, EXCHANGES_MAX, Limits, REPLICATION_FACTOR_MAX,
     SHARDS_MAX,

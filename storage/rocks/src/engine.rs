@@ -493,6 +493,10 @@ impl Engine for RocksEngine {
         self.store.stats()
     }
 
+    fn file_bytes(&self, family: Family, range: &KeyRange) -> u64 {
+        kontiki_storage::blocking::run(|| self.store.file_bytes(family, range))
+    }
+
     fn maintain_reserve(&self) -> u64 {
         // A sync in progress closes the file itself if it is obsolete.
         if let Ok(mut wal) = self.store.wal.try_lock() {

@@ -9,7 +9,7 @@ use kontiki_cluster::{
     AddShards, AddedShards, ClusterDescription, DiskSpace, Rebalance, ReplicaState,
 };
 use kontiki_shards::{Error, Options};
-use kontiki_state::catalog::{ReplicaOrder, ReplicaOrders};
+use kontiki_state::catalog::{AutopilotMode, ReplicaOrder, ReplicaOrders};
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_topics::LocalTopicSize;
 
@@ -190,6 +190,17 @@ impl Session {
         let detail = || format!("dry_run={dry_run}");
         let call = self.caller.start_with(Verb::Rebalance, "", detail)?;
         let result = self.cluster.rebalance(dry_run).await;
+        call.finish(result)
+    }
+
+    /// Selects the replica moves that the cluster starts by itself.
+    ///
+    /// # Errors
+    /// The feature level is too low, or the catalog is unavailable.
+    pub async fn set_autopilot(&self, mode: AutopilotMode) -> Result<(), Error> {
+        let detail = || format!("mode={}", mode.name());
+        let call = self.caller.start_with(Verb::SetAutopilot, "", detail)?;
+        let result = Box::pin(self.cluster.set_autopilot(mode)).await;
         call.finish(result)
     }
 

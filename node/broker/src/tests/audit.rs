@@ -130,6 +130,7 @@ async fn change_cluster(session: &Session) {
         session.keep_node(node);
         session.move_shard(shard, vec![node]);
         session.transfer_leadership(shard, node);
+        session.set_autopilot(kontiki_state::catalog::AutopilotMode::Off);
         session.add_shards(2);
         session.rebalance(true);
         session.raise_feature_level(None);

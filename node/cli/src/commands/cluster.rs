@@ -1,6 +1,7 @@
 //! `kontiki cluster`: cluster status and health, membership, shard placement and leadership.
 
 mod add_shards;
+mod autopilot;
 mod describe;
 mod health;
 mod members;
@@ -38,6 +39,9 @@ pub enum ClusterCommand {
     /// cannot be removed. The command can be repeated safely.
     AddShards(add_shards::AddShardsArgs),
     /// Move a shard's replicas to other nodes; new replicas catch up before old ones are removed
+    ///
+    /// The shard is then pinned until the next rebalance: the autopilot moves its replicas only off
+    /// nodes that are down or nearly full.
     MoveShard {
         /// Shard id
         shard: u32,
@@ -55,6 +59,14 @@ pub enum ClusterCommand {
     },
     /// Distribute shards and leaders evenly across the nodes
     Rebalance(rebalance::RebalanceArgs),
+    /// Show or set the mode of the autopilot, which moves replicas without an operator
+    ///
+    /// New clusters start at `balance`, and upgraded ones at `off`. Running moves continue in every
+    /// mode.
+    Autopilot {
+        /// New mode [default: show the mode and the moves]
+        mode: Option<autopilot::Mode>,
+    },
     /// Raise the cluster's feature level after upgrading all nodes
     ///
     /// Enables features that older releases do not support, so nodes that run those releases can no
@@ -104,6 +116,7 @@ pub(super) async fn run(command: ClusterCommand, globals: &Globals) -> Result<()
             print_result(json, &text, || json!({ "shard": shard, "to_node": to }))
         }
         ClusterCommand::Rebalance(args) => rebalance::run(&admin, args, json).await,
+        ClusterCommand::Autopilot { mode } => autopilot::run(&admin, mode, json).await,
         ClusterCommand::RaiseFeatureLevel { level } => {
             let request = v1::RaiseFeatureLevelRequest { level: level.unwrap_or(0) };
             let level = admin.raise_feature_level(request).await?.feature_level;

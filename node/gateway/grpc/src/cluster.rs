@@ -2,13 +2,13 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::cluster::{
-    AddShards, ClusterDescription, CopyDescription, NodeDescription, Problem, Rebalance,
-    ReplicaDescription, ReplicaState, Severity, ShardDescription,
+    AddShards, ClusterDescription, CopyDescription, MoveDescription, NodeDescription, Problem,
+    Rebalance, ReplicaDescription, ReplicaState, Severity, ShardDescription,
 };
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::cluster_server::Cluster;
 use kontiki_proto::latest::rebalance_response::{Move, Transfer};
-use kontiki_state::catalog::NodeState;
+use kontiki_state::catalog::{AutopilotMode, NodeState};
 use kontiki_storage::id::{NodeId, ShardId};
 
 use super::call::calls;
@@ -24,6 +24,7 @@ calls! {
         timed self::transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipResponse;
         timed self::add_shards(AddShardsRequest) -> AddShardsResponse;
         timed self::rebalance(RebalanceRequest) -> RebalanceResponse;
+        timed self::set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
         timed self::raise_feature_level(RaiseFeatureLevelRequest) -> RaiseFeatureLevelResponse;
     }
 }
@@ -111,6 +112,18 @@ async fn rebalance(
     Ok(rebalance_to_wire(begun))
 }
 
+async fn set_autopilot(
+    service: &Service,
+    request: v1::SetAutopilotRequest,
+) -> Result<v1::SetAutopilotResponse, Error> {
+    let modes = [AutopilotMode::Off, AutopilotMode::Repair, AutopilotMode::Balance];
+    let mode = modes.into_iter().find(|mode| autopilot_to_wire(*mode) == request.mode());
+    let mode =
+        mode.ok_or_else(|| Error::invalid("mode", request.mode, "OFF, REPAIR or BALANCE"))?;
+    service.session.set_autopilot(mode).await?;
+    Ok(v1::SetAutopilotResponse::default())
+}
+
 async fn raise_feature_level(
     service: &Service,
     request: v1::RaiseFeatureLevelRequest,
@@ -146,6 +159,26 @@ fn node_state_to_wire(state: NodeState) -> v1::NodeState {
     }
 }
 
+fn autopilot_to_wire(mode: AutopilotMode) -> v1::AutopilotMode {
+    match mode {
+        AutopilotMode::Off => v1::AutopilotMode::Off,
+        AutopilotMode::Repair => v1::AutopilotMode::Repair,
+        AutopilotMode::Balance => v1::AutopilotMode::Balance,
+    }
+}
+
+fn move_to_wire(described: MoveDescription) -> v1::ShardMove {
+    let mut wire = v1::ShardMove::default();
+    wire.shard = described.shard.0;
+    wire.from_nodes = node_ids_to_wire(described.from);
+    wire.to_nodes = node_ids_to_wire(described.to);
+    wire.reason = described.reason;
+    wire.started = described.is_started;
+    wire.waits_for = described.waits_for.unwrap_or_default();
+    wire.blocked = described.is_blocked;
+    wire
+}
+
 fn description_to_wire(described: ClusterDescription) -> v1::DescribeClusterResponse {
     let node = |node: NodeDescription| v1::NodeDescription {
         node_id: node.node.0,
@@ -171,6 +204,8 @@ fn description_to_wire(described: ClusterDescription) -> v1::DescribeClusterResp
         voters: node_ids_to_wire(shard.voters),
         moving: node_ids_to_wire(shard.moving),
         partitions: shard.partitions,
+        size_bytes: shard.size_bytes,
+        pinned: shard.is_pinned,
     };
     let health = v1::ClusterHealth {
         whole: described.is_healthy(),
@@ -185,6 +220,8 @@ fn description_to_wire(described: ClusterDescription) -> v1::DescribeClusterResp
         answered_by: described.observer.0,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         health: Some(health),
+        autopilot: autopilot_to_wire(described.autopilot).into(),
+        moves: described.moves.into_iter().map(move_to_wire).collect(),
     }
 }
 
@@ -284,6 +321,9 @@ mod tests {
                 sent_bytes: 7,
                 remaining_bytes: Some(8),
             }],
+            size_bytes: None,
+            is_moved_automatically: false,
+            is_pinned: false,
             replicas_wanted: 3,
             has_quorum: true,
             at_risk: false,
@@ -321,6 +361,8 @@ mod tests {
             feature_level: 1,
             nodes: vec![node],
             shards: vec![shard(None), shard(Some(NodeId(2)))],
+            autopilot: AutopilotMode::Off,
+            moves: Vec::new(),
             observer: NodeId(1),
             problems: vec![problem],
             damaged_batches: Vec::new(),

@@ -71,13 +71,19 @@ impl Cluster {
     pub async fn add_shards(&self, request: AddShards) -> Result<AddedShards, Error> {
         let node = &self.0.shards;
         node.catalog_barrier(node.default_deadline()).await?;
-        let added = self.with_catalog(|catalog| plan_request(catalog, request))?;
+        let unavailable = node.supports(FeatureLevel::AUTOPILOT).then(|| {
+            let is_unavailable =
+                |it: &NodeId| !self.0.raft.reachable(*it) || self.is_known_low(*it);
+            Vec::from_iter(self.known_nodes().into_keys().filter(is_unavailable))
+        });
+        let avoided = unavailable.as_deref().unwrap_or_default();
+        let added = self.with_catalog(|catalog| plan_request(catalog, request, avoided))?;
         added.shards.iter().try_for_each(|shard| self.check_reachable(shard))?;
         if request.dry_run {
             return Ok(added);
         }
         if !added.shards.is_empty() {
-            self.propose(Command::AddShards { total: added.total }).await?;
+            self.propose(Command::AddShards { total: added.total, unavailable }).await?;
             tracing::info!(total = added.total, "added shards");
         }
         // A repeat runs these steps too, because the first request may have ended before them.
@@ -155,7 +161,11 @@ impl Cluster {
     }
 }
 
-fn plan_request(catalog: &Catalog, request: AddShards) -> Result<AddedShards, Error> {
+fn plan_request(
+    catalog: &Catalog,
+    request: AddShards,
+    unavailable: &[NodeId],
+) -> Result<AddedShards, Error> {
     let cluster = catalog.cluster().ok_or_else(Error::not_ready)?;
     let active = catalog.nodes().filter(|node| node.state == NodeState::Active).count();
     let total = request.resolve(cluster.shard_count, active)?;
@@ -167,7 +177,7 @@ fn plan_request(catalog: &Catalog, request: AddShards) -> Result<AddedShards, Er
         );
         return Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail));
     }
-    Ok(AddedShards { total, shards: plan::plan_shards(catalog, total) })
+    Ok(AddedShards { total, shards: plan::plan_shards(catalog, total, unavailable) })
 }
 
 #[cfg(test)]

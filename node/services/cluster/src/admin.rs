@@ -1,16 +1,15 @@
 //! Cluster administration: operator commands, and Raft group control requests from other nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, InviteRequest};
 use kontiki_raft::ControlError;
 use kontiki_state::catalog::kafka::KafkaCommand;
-use kontiki_state::catalog::{Command, FeatureLevel, NodeState, ReplicaOrder, plan};
+use kontiki_state::catalog::{Command, FeatureLevel, MoveReason, NodeState, ReplicaOrder, plan};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
-use super::describe::NodeDescription;
 use super::{Cluster, is_follower};
 use kontiki_shards::{Code, Error, Kind};
 
@@ -49,7 +48,7 @@ pub struct Rebalance {
 
 impl Cluster {
     /// Invites a running, empty node into the cluster. The node joins within seconds, and gets
-    /// replicas through [`rebalance`](Self::rebalance) or repairs.
+    /// replicas from the autopilot or [`rebalance`](Self::rebalance).
     ///
     /// # Errors
     /// The node is unreachable, has a different id, or belongs to another cluster; or a member with
@@ -95,7 +94,7 @@ impl Cluster {
                 .placements()
                 .filter(|placement| placement.replicas().iter().any(|r| r.node() == node))
                 .count();
-            let blocked = plan::plan_drain(catalog, node, &BTreeSet::new()).blocked;
+            let blocked = plan::plan_drain(catalog, node, &plan::Observations::default()).blocked;
             (catalog.node(node).map(|node| node.state), hosted, blocked)
         });
         match known {
@@ -140,7 +139,7 @@ impl Cluster {
     }
 
     /// Places a shard on `nodes`, one replica each. The move runs in the background: new replicas
-    /// catch up before old ones are removed.
+    /// catch up before old ones are removed. The shard is pinned until the next rebalance.
     ///
     /// # Errors
     /// The shard or a node is unknown, or a node does not accept replicas.
@@ -149,13 +148,14 @@ impl Cluster {
         loop {
             let version = self.with_catalog(|catalog| catalog.placement(shard).map(|p| p.version));
             let version = version.ok_or_else(|| unknown_shard(shard))?;
-            match self.propose(Command::PlaceShard { shard, version, nodes: nodes.clone() }).await {
+            let (nodes, reason) = (nodes.clone(), MoveReason::Manual);
+            match self.place(plan::Move { shard, version, nodes, reason }).await {
                 // The request depends on no version. This node's copy may be outdated, and the
                 // shard's leader changes the placement whenever it reports its voters.
                 Err(error) if error.code == PLACEMENT_CHANGED && Instant::now() < deadline => {
                     Box::pin(self.0.shards.catalog_barrier(deadline)).await?;
                 }
-                result => return result.map(|_| self.wake()),
+                result => return result.map(|()| self.wake()),
             }
         }
     }
@@ -226,39 +226,26 @@ impl Cluster {
         }
     }
 
-    /// Balances replicas and leaders across the nodes, and forgets the preferred leaders of Kafka's
-    /// reassignments. Nothing moves to a node that is unreachable, or whose disk is full or
-    /// stalled. With `dry_run`, only returns the plan.
+    /// Balances replicas and leaders across the nodes, unpins all shards, and forgets the preferred
+    /// leaders of Kafka's reassignments. Nothing moves to a node that is unreachable, or whose disk
+    /// is full or stalled. With `dry_run`, only returns the plan.
     ///
     /// # Errors
     /// The catalog is unavailable.
     pub async fn rebalance(&self, dry_run: bool) -> Result<Rebalance, Error> {
         let described = self.describe().await;
-        let is_unavailable = |node: &&NodeDescription| {
-            !node.reachable || node.disk_stalled || node.disk.is_some_and(|disk| disk.low)
-        };
-        let unavailable = described.nodes.iter().filter(is_unavailable).map(|it| it.node).collect();
-        let (plans, moves, preferred) = self.with_catalog(|catalog| {
-            let plans = plan::plan_rebalance(catalog, &unavailable);
-            let moves = plans
-                .iter()
-                .map(|plan| Move {
-                    shard: plan.shard,
-                    from: catalog.placement(plan.shard).map_or_else(Vec::new, |placement| {
-                        placement.voters.iter().map(|replica| replica.node()).collect()
-                    }),
-                    to: plan.nodes.clone(),
-                })
-                .collect();
-            (plans, moves, plan::balanced_leaders(catalog))
+        let (observations, preferred) = self.with_catalog(|catalog| {
+            (self.observe(catalog, &described), plan::balanced_leaders(catalog))
         });
+        let moves = Box::pin(self.rebalance_replicas(&observations, dry_run)).await?;
+        let is_available = |node| observations.nodes.get(&node).is_some_and(|it| it.is_available());
         let leaders: BTreeMap<ShardId, NodeId> =
             described.shards.iter().filter_map(|it| Some((it.shard, it.leader?))).collect();
         let transfers: Vec<Transfer> = preferred
             .into_iter()
             .filter_map(|(shard, to)| {
                 let from = leaders.get(&shard).copied()?;
-                (from != to && !unavailable.contains(&to)).then_some(Transfer { shard, from, to })
+                (from != to && is_available(to)).then_some(Transfer { shard, from, to })
             })
             .collect();
         if !dry_run {
@@ -268,9 +255,6 @@ impl Cluster {
             for shard in ordered {
                 self.order_replicas(shard, None).await?;
             }
-            for plan in plans {
-                self.propose(plan.command()).await?;
-            }
             for transfer in &transfers {
                 if let Err(error) = self.transfer_leadership(transfer.shard, transfer.to).await {
                     tracing::info!(shard = %transfer.shard, %error, "leadership transfer failed");
@@ -279,6 +263,34 @@ impl Cluster {
             self.wake();
         }
         Ok(Rebalance { moves, transfers })
+    }
+
+    /// Starts the replica moves of a rebalance, and returns them.
+    async fn rebalance_replicas(
+        &self,
+        observations: &plan::Observations,
+        dry_run: bool,
+    ) -> Result<Vec<Move>, Error> {
+        let deadline = Instant::now() + self.0.options.call_timeout();
+        let mut moves = BTreeMap::new();
+        'plan: loop {
+            for planned in self.with_catalog(|it| plan::plan_rebalance(it, observations)) {
+                let (shard, to) = (planned.shard, planned.nodes.clone());
+                let from = self.with_catalog(|it| Some(it.placement(shard)?.desired_nodes()));
+                match if dry_run { Ok(()) } else { self.place(planned).await } {
+                    // The autopilot may be moving the same shards.
+                    Err(error) if error.code == PLACEMENT_CHANGED && Instant::now() < deadline => {
+                        Box::pin(self.0.shards.catalog_barrier(deadline)).await?;
+                        continue 'plan;
+                    }
+                    result => result?,
+                }
+                if let Some(from) = from.filter(|from| *from != to) {
+                    moves.insert(shard, Move { shard, from, to });
+                }
+            }
+            return Ok(moves.into_values().collect());
+        }
     }
 
     /// Handles another node's control request for a Raft group that this node leads.

@@ -3,10 +3,13 @@
 
 use kontiki_proto::node::status_response;
 use kontiki_raft::ClockOffset;
-use kontiki_state::catalog::{Catalog, Node, NodeEncryption, NodeState, Placement};
+use kontiki_state::catalog::{
+    AutopilotMode, Catalog, MoveReason, Node, NodeEncryption, NodeState, Placement,
+};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
+use crate::autopilot::moves::{self, MoveDescription};
 use crate::health::{ClusterView, DamagedBatch, Leaders, Leadership, Problem, ProblemKind};
 
 /// The state of one node.
@@ -79,8 +82,14 @@ pub struct ShardDescription {
     pub voters: Vec<NodeId>,
     /// Nodes whose replica is being added or removed.
     pub moving: Vec<NodeId>,
+    /// Whether the autopilot has started the latest move.
+    pub is_moved_automatically: bool,
     /// The number of partitions in the shard.
     pub partitions: u32,
+    /// The approximate size of one replica on disk, if known.
+    pub size_bytes: Option<u64>,
+    /// Whether an operator [has chosen](Placement::is_pinned) the shard's nodes.
+    pub is_pinned: bool,
     /// The state of each voting replica.
     pub replicas: Vec<ReplicaDescription>,
     /// The copies that the leader is sending, to voters and to replicas that are being added.
@@ -144,6 +153,10 @@ pub struct ClusterDescription {
     pub nodes: Vec<NodeDescription>,
     /// All shards; 0 is the catalog.
     pub shards: Vec<ShardDescription>,
+    /// The autopilot's mode.
+    pub autopilot: AutopilotMode,
+    /// The running replica moves, followed by the most urgent waiting ones.
+    pub moves: Vec<MoveDescription>,
     /// The node that produced this description.
     pub observer: NodeId,
     /// Current problems with advice for operators, most severe first.
@@ -165,6 +178,8 @@ impl ClusterDescription {
             feature_level,
             nodes,
             shards,
+            autopilot: AutopilotMode::Off,
+            moves: Vec::new(),
             observer,
             problems,
             damaged_batches,
@@ -199,6 +214,13 @@ impl ShardDescription {
     pub fn is_healthy(&self) -> bool {
         let is_replicated = !self.under_replicated || mutant::is(Mutant::HealthIgnoresReplicas);
         self.leader.is_some() && is_replicated && self.moving.is_empty()
+    }
+
+    /// Whether Kafka's tools see a reassignment. They refuse to start one while another is running,
+    /// so the autopilot's moves do not count.
+    #[must_use]
+    pub fn is_reassigning(&self) -> bool {
+        !self.moving.is_empty() && !self.is_moved_automatically
     }
 
     /// Whether so many replicas have halted that the others cannot form a quorum.
@@ -245,6 +267,8 @@ pub(crate) fn describe(
         cluster_id: catalog.cluster().map_or_else(String::new, |c| c.cluster_id.clone()),
         feature_level: catalog.cluster().map_or(0, |c| c.feature_level.0),
         nodes: nodes.collect(),
+        autopilot: catalog.autopilot(),
+        moves: moves::describe(catalog, &shards, view),
         shards,
         observer: view.observer,
         problems: Vec::new(),
@@ -325,7 +349,10 @@ fn describe_shard(
         term: leadership.term,
         voters: nodes(&placement.voters),
         moving: nodes(&moving),
+        is_moved_automatically: placement.reason.is_some_and(MoveReason::is_automatic),
         partitions: 0,
+        size_bytes: leadership.size_bytes,
+        is_pinned: placement.is_pinned(),
         copies: leadership.status.iter().flat_map(|it| &it.copies).map(describe_copy).collect(),
         replicas_wanted: wanted,
         has_quorum,

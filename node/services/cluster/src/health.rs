@@ -9,6 +9,7 @@
 //! * `problems`: problem descriptions and advice for operators
 //! * `halted`: the problems of replicas that have halted after a panic
 //! * `damage`: the problems of damaged record batches
+//! * `placement`: the problems of blocked moves and too few shards
 //! * `readiness`: decides whether this node is ready
 //! * `problem_log`: tracks how long problems last, and logs them
 //! * `metrics`: Prometheus metrics
@@ -17,6 +18,7 @@ mod damage;
 mod halted;
 mod leaders;
 mod metrics;
+mod placement;
 mod problem_log;
 mod problems;
 mod readiness;
@@ -112,8 +114,10 @@ impl Cluster {
         if description.is_healthy() {
             let problem = problems::no_response(self.silent_since(started), description.time_ms);
             description.problems.extend(problem);
-            description.problems.sort_by_key(|problem| problem.kind);
         }
+        // Only requested reports have this advice: in the cached one, it would count as a fault.
+        description.problems.extend(placement::too_few_shards(&description));
+        description.problems.sort_by_key(|problem| problem.kind);
         description
     }
 
@@ -146,6 +150,7 @@ impl Cluster {
         // task ends when `tasks` is dropped.
         let mut tasks = Tasks::<()>::default();
         tasks.spawn("disk stall reports", Box::pin(self.clone().report_stalls()));
+        tasks.spawn("replica sizes", Box::pin(self.clone().measure_replicas()));
         let polls = async {
             loop {
                 self.poll_peers().await;
@@ -184,6 +189,7 @@ impl Cluster {
         let CheckState { readiness, problem_log } = &mut *checks;
         let (description, ready) = self.with_catalog(|catalog| {
             let mut seen = describe(catalog, &view, &leaders, &clocks);
+            self.0.autopilot.lock().timers.update(catalog, &seen.nodes, now);
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             let newest = nodes.map(|node| node.spec.features.newest.0).min().unwrap_or_default();
             // A starting shard stores nothing, so its missing leader and replicas are no failure.
@@ -192,6 +198,7 @@ impl Cluster {
             seen.problems = problems::find_problems(&seen, newest);
             seen.problems.extend(problems::starting_shards(&starting));
             seen.problems.extend(slow);
+            seen.problems.extend(placement::blocked_moves(&seen));
             seen.problems.extend(problems::not_encrypted(catalog.untrue_encryption_claims()));
             seen.problems.extend(problems::unencrypted_nodes(&seen.nodes));
             seen.problems.extend(halted::problems(&seen.shards, &starting, &halted));

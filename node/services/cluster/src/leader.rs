@@ -1,6 +1,5 @@
 //! Work done by the leader of a Raft group: gives the group the members that the catalog assigns to
-//! it, and hands leadership to the preferred node. The catalog's leader also plans how to replace
-//! lost replicas and to empty nodes that are leaving.
+//! it, and hands leadership to the preferred node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -60,9 +59,12 @@ impl Cluster {
                 }
             });
         }
-        if self.0.raft.shard(ShardId::CATALOG).is_some_and(|catalog| catalog.role().ready) {
+        let role = self.0.raft.shard(ShardId::CATALOG).map(|catalog| catalog.role());
+        if let Some(role) = role.filter(|role| role.ready) {
             let cluster = self.clone();
-            self.spawn_once(ShardId::NODE, async move { cluster.plan().await });
+            self.spawn_once(ShardId::NODE, async move { cluster.plan(role.term).await });
+        } else {
+            self.0.autopilot.lock().waiting.clear();
         }
     }
 
@@ -261,23 +263,6 @@ impl Cluster {
         self.propose(command).await.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    /// Plans replica moves, and the removal of leaving nodes that hold no more replicas. Runs on
-    /// the catalog's leader.
-    async fn plan(&self) {
-        let is_unavailable = |node: &NodeId| {
-            !self.0.raft.reachable(*node)
-                || self.is_known_low(*node)
-                || self.is_known_stalled(*node)
-        };
-        let unavailable = self.known_nodes().into_keys().filter(is_unavailable).collect();
-        let commands = self.with_catalog(|catalog| plan_commands(catalog, &unavailable));
-        for command in commands {
-            if let Err(error) = self.propose(command).await {
-                tracing::debug!(%error, "failed to propose a planned change");
-            }
-        }
-    }
-
     /// Transfers leaderships to their preferred nodes, once those nodes have been reachable for
     /// `leader_return_ms`.
     pub(super) async fn check_leaders(&self, peers: &peers::PeerTracker) {
@@ -290,7 +275,9 @@ impl Cluster {
                 !status.ready || to == self.0.node || status.failed || self.is_known_low(to);
             let settled = peers.led_for(shard.id(), self.0.options.leader_keep_ms)
                 && peers.reachable_for(to, self.0.options.leader_return_ms);
-            if stays || !settled {
+            let is_repairing =
+                shard.id() == ShardId::CATALOG && self.0.autopilot.has_pending_replacements();
+            if stays || !settled || is_repairing {
                 continue;
             }
             let Some(replica) = status.voters.iter().copied().find(|r| r.node() == to) else {
@@ -374,26 +361,4 @@ pub(super) fn lag(status: &Status, replica: ReplicaId) -> u64 {
 fn closest(status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
     let others = among.iter().copied().filter(|replica| *replica != status.replica);
     others.filter(|replica| status.voters.contains(replica)).min_by_key(|r| lag(status, *r))
-}
-
-/// Plans commands in this order: repairs of lost replicas, replica moves off draining nodes, and
-/// removals of drained nodes.
-fn plan_commands(catalog: &Catalog, unavailable: &BTreeSet<NodeId>) -> Vec<Command> {
-    let repairs = plan::plan_repair(catalog, unavailable);
-    let mut commands: Vec<Command> = repairs.into_iter().map(plan::Move::command).collect();
-    let draining: Vec<NodeId> = catalog
-        .nodes()
-        .filter(|node| node.state == NodeState::Draining)
-        .map(|node| node.spec.node)
-        .collect();
-    for node in draining {
-        let holds = |placement: &Placement| placement.replicas().iter().any(|r| r.node() == node);
-        if catalog.placements().any(holds) {
-            let moves = plan::plan_drain(catalog, node, unavailable).moves;
-            commands.extend(moves.into_iter().map(plan::Move::command));
-        } else {
-            commands.push(Command::RemoveNode { node });
-        }
-    }
-    commands
 }

@@ -10,6 +10,7 @@
 //! * `admission`: prevents a second cluster, and duplicate node ids
 //! * `replicas`: creates and drops the node's replicas
 //! * `leader`: changes the Raft groups that the node leads
+//! * `autopilot`: starts replica moves, on the catalog's leader
 //! * `lag`: decides whether a follower has caught up
 //! * `disks`: reacts to low disk space
 //! * `admin`: operator commands
@@ -24,6 +25,7 @@
 mod add_shards;
 mod admin;
 mod admission;
+mod autopilot;
 pub mod backup;
 mod bootstrap;
 mod describe;
@@ -55,6 +57,7 @@ use tokio::time::Instant;
 
 pub use self::add_shards::{AddShards, AddedShards};
 pub use self::admin::{Move, Rebalance, Transfer};
+pub use self::autopilot::moves::MoveDescription;
 pub use self::describe::{
     ClusterDescription, CopyDescription, DiskSpace, NodeDescription, ReplicaDescription,
     ReplicaState, ShardDescription,
@@ -87,6 +90,12 @@ pub struct Options {
     /// Maximum number of leadership transfers that a node starts in one balancing round. At least
     /// 1; default 4.
     pub leader_moves_max: usize,
+    /// Time for which a node must be unreachable before the autopilot replaces its replicas. Keep
+    /// it above the duration of a restart. At least 1,000; default 900,000.
+    pub node_down_ms: u64,
+    /// Time for which every running node must have been reachable before the autopilot balances
+    /// replicas. Default 60,000.
+    pub node_up_ms: u64,
     /// Whether a node that was removed from the cluster deletes its data at startup and joins
     /// again. For platforms that reuse the ids and disks of removed nodes. If false, the node stays
     /// out until `kontiki cluster add-node` adds it. Default false.
@@ -110,6 +119,8 @@ impl Default for Options {
             leader_return_ms: 10_000,
             leader_keep_ms: 60_000,
             leader_moves_max: 4,
+            node_down_ms: 900_000,
+            node_up_ms: 60_000,
             rejoin: false,
             founding_wait_ms: 1_200,
             backup_age_ms_max: 0,
@@ -123,11 +134,12 @@ impl Options {
     /// # Errors
     /// The first setting that is out of range.
     pub fn validate(&self) -> Result<(), kontiki_shards::InvalidOption> {
-        let rows: [(&'static str, u64, u64, u64); 6] = [
+        let rows: [(&'static str, u64, u64, u64); 7] = [
             ("cluster.shards", self.shards.into(), 1, 4_096),
             ("cluster.replication_factor", self.replication_factor.into(), 1, 9),
             ("cluster.check_ms", self.check_ms, 50, u64::MAX),
             ("cluster.call_timeout_ms", self.call_timeout_ms, 100, u64::MAX),
+            ("cluster.node_down_ms", self.node_down_ms, 1_000, u64::MAX),
             ("cluster.founding_wait_ms", self.founding_wait_ms, 0, 600_000),
             ("cluster.leader_moves_max", self.leader_moves_max as u64, 1, u64::MAX),
         ];
@@ -141,6 +153,12 @@ impl Options {
 
     fn check_interval(&self) -> Duration {
         Duration::from_millis(self.check_ms)
+    }
+
+    /// Returns the time that a move waits for its new node, and that a node gets to free the space
+    /// of a replica, before the autopilot plans again.
+    fn replanning_delay(&self) -> Duration {
+        Duration::from_millis(self.node_down_ms / 3)
     }
 
     fn call_timeout(&self) -> Duration {
@@ -205,6 +223,7 @@ struct Inner {
     unlisted_since: Mutex<Option<Instant>>,
     disks: disks::Disks,
     applied: lag::AppliedHistory,
+    autopilot: autopilot::Autopilot,
     health: health::Health,
     member_state: Mutex<MemberState>,
     /// The reason why the node has not joined a cluster yet.
@@ -243,6 +262,7 @@ impl Cluster {
             unlisted_since: Mutex::default(),
             disks: disks::Disks::default(),
             applied: lag::AppliedHistory::default(),
+            autopilot: autopilot::Autopilot::default(),
             health: health::Health::new(node),
             member_state: Mutex::new(MemberState::Unknown),
             wait_reason: Mutex::new("the node has just started".to_owned()),

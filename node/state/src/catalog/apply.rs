@@ -4,6 +4,7 @@
 mod access;
 mod add_shards;
 mod alter_topic;
+mod autopilot;
 mod bind;
 mod create_topic;
 mod delete_topic;
@@ -25,6 +26,7 @@ mod suspend;
 
 use kontiki_storage::batch::WriteBatch;
 
+use self::place_shard::mark_lost;
 use self::subscription::set_label;
 use super::{Catalog, Command, Reply};
 use crate::catalog::effect::Effect;
@@ -94,9 +96,7 @@ impl Catalog {
             Command::DrainNode { node } => node_state::drain(self, *node, batch),
             Command::ActivateNode { node } => node_state::activate(self, *node, batch),
             Command::RemoveNode { node } => node_state::remove(self, *node, batch),
-            Command::MarkReplicaLost { shard, replica } => {
-                place_shard::mark_lost(self, *shard, *replica, batch)
-            }
+            Command::MarkReplicaLost { shard, replica } => mark_lost(self, *shard, *replica, batch),
             Command::CreateTopic(create) => create_topic::create(self, stamp, create, &[], batch),
             Command::CreateTopicOn { create, preferred } => {
                 create_topic::create(self, stamp, create, preferred, batch)
@@ -110,13 +110,16 @@ impl Catalog {
             Command::PartitionsPurged { topic, partitions } => {
                 delete_topic::mark_purged(self, *topic, partitions, batch)
             }
-            Command::PlaceShard { shard, version, nodes } => {
-                place_shard::place(self, *shard, *version, nodes, batch)
+            Command::PlaceShard { shard, version, nodes, reason } => {
+                place_shard::place(self, *shard, *version, nodes, *reason, batch)
             }
             Command::CommitPlacement { shard, version, voters } => {
                 place_shard::commit(self, *shard, *version, voters, batch)
             }
-            Command::AddShards { total } => add_shards::apply(self, *total, batch),
+            Command::SetAutopilot(mode) => autopilot::apply(self, *mode, batch),
+            Command::AddShards { total, unavailable } => {
+                add_shards::apply(self, *total, unavailable.as_deref(), batch)
+            }
             Command::AllocateProducerIds { count } => producer_ids::apply(self, *count, batch),
             Command::SetFeatureLevel { level } => feature_level::raise(self, *level, batch),
             Command::SetLimits { limits } => feature_level::set_limits(self, *limits, batch),

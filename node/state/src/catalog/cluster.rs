@@ -4,6 +4,7 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
+use super::AutopilotMode;
 use crate::era::Lineage;
 use crate::level::FeatureLevel;
 use crate::rejection::Rejection;
@@ -61,6 +62,10 @@ pub struct Cluster {
     /// epoch. Recorded only at feature level [`FeatureLevel::LAST_BACKUP`] or higher.
     #[n(9)]
     pub last_backup_ms: Option<i64>,
+    /// The autopilot's mode. `None` means off: the cluster was bootstrapped below feature level
+    /// [`FeatureLevel::AUTOPILOT`]. A restore does not change it.
+    #[n(10)]
+    pub autopilot: Option<AutopilotMode>,
 }
 
 impl Cluster {

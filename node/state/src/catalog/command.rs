@@ -17,7 +17,7 @@ use super::parameter::{Parameter, ParameterKey};
 use super::schemas::SchemaCommand;
 use super::subscription::{Feed, Start};
 use super::topic::RequestId;
-use super::{FeatureLevel, PlacementVersion};
+use super::{AutopilotMode, FeatureLevel, MoveReason, PlacementVersion};
 use crate::filter::{FilterText, PatternSyntax};
 use crate::queue_settings::QueueSettings;
 use crate::settings::{Overrides, SettingName};
@@ -118,6 +118,9 @@ pub enum Command {
         /// The nodes that get one replica each. A node whose replica is lost gets a new one.
         #[cbor(n(2), with = "crate::codec::id")]
         nodes: Vec<NodeId>,
+        /// The reason for the move. Requires feature level [`AUTOPILOT`](FeatureLevel::AUTOPILOT).
+        #[n(3)]
+        reason: Option<MoveReason>,
     },
     /// Records the current voters of a shard's Raft group. The first such command also marks the
     /// group as initialized. The shard's leader sends it only after confirming that it still leads,
@@ -315,12 +318,19 @@ pub enum Command {
         /// The new number of data shards. If the cluster has at least as many, nothing changes.
         #[n(0)]
         total: u32,
+        /// Nodes that get replicas only if no other node can take them. Requires feature level
+        /// [`AUTOPILOT`](FeatureLevel::AUTOPILOT).
+        #[cbor(n(1), with = "crate::codec::id")]
+        unavailable: Option<Vec<NodeId>>,
     },
     /// Records that the creation of this topic was refused, so that it is not created automatically
     /// for a time. Requires feature level
     /// [`KAFKA_TOPIC_SETTINGS`](FeatureLevel::KAFKA_TOPIC_SETTINGS).
     #[n(70)]
     DelayAutoCreation(#[n(0)] String),
+    /// Sets the autopilot's mode. Requires feature level [`AUTOPILOT`](FeatureLevel::AUTOPILOT).
+    #[n(71)]
+    SetAutopilot(#[n(0)] AutopilotMode),
 }
 
 /// See [`Command::CreateUser`].

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use minicbor::{Decode, Encode};
 
-use super::ReplicaOrder;
+use super::{MoveReason, ReplicaOrder};
 use crate::rejection::PlacementVersion;
 
 /// The stored placement of a shard.
@@ -47,6 +47,13 @@ pub struct Placement {
     /// `version`.
     #[cbor(n(8), with = "crate::codec::shared", has_nil)]
     pub order: Option<Arc<ReplicaOrder>>,
+    /// The reason for the latest move, if the feature level allowed storing it.
+    #[n(9)]
+    pub reason: Option<MoveReason>,
+    /// The result of [`is_pinned`](Self::is_pinned); `None` if it is false. It does not affect
+    /// `version`.
+    #[n(10)]
+    pub pinned: Option<bool>,
 }
 
 impl Placement {
@@ -62,6 +69,8 @@ impl Placement {
             incarnations: BTreeMap::new(),
             superseded: None,
             order: None,
+            reason: None,
+            pinned: None,
         };
         placement.voters = nodes.iter().map(|node| placement.issue(*node)).collect();
         placement.voters.sort_unstable();
@@ -100,6 +109,32 @@ impl Placement {
     /// voters if there is no move.
     pub fn desired_voters(&self) -> &[ReplicaId] {
         self.target.as_deref().unwrap_or(&self.voters)
+    }
+
+    /// Returns the nodes of the [desired voters](Self::desired_voters), sorted.
+    pub fn desired_nodes(&self) -> Vec<NodeId> {
+        self.desired_voters().iter().map(|replica| replica.node()).collect()
+    }
+
+    /// Returns the nodes that get a new replica in the current move.
+    pub fn joining_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.desired_voters().iter().filter(|it| !self.voters.contains(it)).map(|it| it.node())
+    }
+
+    /// Returns the nodes whose voter the current move removes.
+    pub fn leaving_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.voters.iter().filter(|it| !self.desired_voters().contains(it)).map(|it| it.node())
+    }
+
+    /// Whether the shard is initialized, is not moving, and has no lost replica.
+    pub fn is_settled(&self) -> bool {
+        self.initialized && self.target.is_none() && self.lost.is_empty()
+    }
+
+    /// Whether an operator has chosen the shard's nodes since the last rebalance. The autopilot
+    /// then moves a replica only off a node that is down or nearly full.
+    pub fn is_pinned(&self) -> bool {
+        self.pinned == Some(true)
     }
 
     /// Whether `replica` is a current voter or in the target, and not only superseded.

@@ -1,6 +1,7 @@
 //! Golden script tests of the catalog: see [`script`].
 
 mod any_order;
+mod autopilot;
 mod balance;
 mod kafka;
 mod refused;

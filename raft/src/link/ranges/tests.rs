@@ -75,6 +75,24 @@ async fn a_throttled_copy_waits_until_the_throttle_is_removed() {
 }
 
 #[tokio::test]
+async fn a_throttled_copy_finishes_under_load_before_the_retained_log_is_full() {
+    let limits = Options { log_bytes_keep: 1 << 20, ..Cluster::options() };
+    let mut cluster = Cluster::new(Options { log_bytes_catch_up_max: 16 << 20, ..limits }).await;
+    cluster.crash(2).await;
+    cluster.store(0..100, PAYLOAD_BYTES).await;
+    cluster.wait_purged(0).await;
+    let size = cluster.nodes[0].replica_sizes()[&SHARD];
+    assert_eq!(size / PAYLOAD_BYTES as u64, 100);
+    cluster.nodes[0].throttle_copies(Some(1));
+    cluster.start(2).await;
+    let leader = cluster.shard(0);
+    until("the start of the copy", || !leader.copies().is_empty()).await;
+    cluster.store(100..300, PAYLOAD_BYTES).await;
+    cluster.wait_equal(2, 0).await;
+    assert_eq!(cluster.nodes[0].0.metrics.catch_up_overruns.get(), 0);
+}
+
+#[tokio::test]
 async fn an_interrupted_copy_continues_under_a_leader_that_has_the_entries() {
     let slow = Options { copy_bytes_per_second: 4 << 20, ..Cluster::options() };
     let mut cluster = Cluster::new(slow).await;

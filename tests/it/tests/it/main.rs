@@ -53,6 +53,7 @@
 
 mod access;
 mod added_shards;
+mod autopilot;
 mod backups;
 mod catch_up;
 mod command_line;

@@ -73,6 +73,34 @@ REPLICA_STATE_REBUILDING: ReplicaState.ValueType  # 4
 """The replica's data was lost or corrupt and is being rebuilt from the other replicas."""
 global___ReplicaState = ReplicaState
 
+class _AutopilotMode:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _AutopilotModeEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_AutopilotMode.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    AUTOPILOT_MODE_UNSPECIFIED: _AutopilotMode.ValueType  # 0
+    """Reported by releases without an autopilot."""
+    AUTOPILOT_MODE_OFF: _AutopilotMode.ValueType  # 1
+    """Only rebuilds lost replicas, and drains the nodes that are being removed."""
+    AUTOPILOT_MODE_REPAIR: _AutopilotMode.ValueType  # 2
+    """Replaces the replicas of nodes that stay down, and adds missing replicas."""
+    AUTOPILOT_MODE_BALANCE: _AutopilotMode.ValueType  # 3
+    """Separates racks, relieves full disks and fills new nodes."""
+
+class AutopilotMode(_AutopilotMode, metaclass=_AutopilotModeEnumTypeWrapper):
+    """Each mode includes the previous one."""
+
+AUTOPILOT_MODE_UNSPECIFIED: AutopilotMode.ValueType  # 0
+"""Reported by releases without an autopilot."""
+AUTOPILOT_MODE_OFF: AutopilotMode.ValueType  # 1
+"""Only rebuilds lost replicas, and drains the nodes that are being removed."""
+AUTOPILOT_MODE_REPAIR: AutopilotMode.ValueType  # 2
+"""Replaces the replicas of nodes that stay down, and adds missing replicas."""
+AUTOPILOT_MODE_BALANCE: AutopilotMode.ValueType  # 3
+"""Separates racks, relieves full disks and fills new nodes."""
+global___AutopilotMode = AutopilotMode
+
 class _Severity:
     ValueType = typing.NewType("ValueType", builtins.int)
     V: typing_extensions.TypeAlias = ValueType
@@ -288,6 +316,8 @@ class ShardDescription(google.protobuf.message.Message):
     MOVING_FIELD_NUMBER: builtins.int
     PARTITIONS_FIELD_NUMBER: builtins.int
     HEALTH_FIELD_NUMBER: builtins.int
+    SIZE_BYTES_FIELD_NUMBER: builtins.int
+    PINNED_FIELD_NUMBER: builtins.int
     shard: builtins.int
     """Shard id; 0 is the catalog, which holds the cluster's metadata."""
     leader: builtins.int
@@ -295,6 +325,12 @@ class ShardDescription(google.protobuf.message.Message):
     term: builtins.int
     """Raft term."""
     partitions: builtins.int
+    size_bytes: builtins.int
+    """The approximate size of one replica on disk; absent if it is unknown."""
+    pinned: builtins.bool
+    """Whether MoveShard or a Kafka reassignment has chosen the nodes since the last Rebalance. The
+    autopilot then moves a replica only off a node that is down or nearly full.
+    """
     @property
     def voters(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
         """Node ids of the voters."""
@@ -315,11 +351,58 @@ class ShardDescription(google.protobuf.message.Message):
         moving: collections.abc.Iterable[builtins.int] | None = ...,
         partitions: builtins.int = ...,
         health: global___ShardHealth | None = ...,
+        size_bytes: builtins.int | None = ...,
+        pinned: builtins.bool = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["health", b"health"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["health", b"health", "leader", b"leader", "moving", b"moving", "partitions", b"partitions", "shard", b"shard", "term", b"term", "voters", b"voters"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_size_bytes", b"_size_bytes", "health", b"health", "size_bytes", b"size_bytes"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_size_bytes", b"_size_bytes", "health", b"health", "leader", b"leader", "moving", b"moving", "partitions", b"partitions", "pinned", b"pinned", "shard", b"shard", "size_bytes", b"size_bytes", "term", b"term", "voters", b"voters"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_size_bytes", b"_size_bytes"]) -> typing.Literal["size_bytes"] | None: ...
 
 global___ShardDescription = ShardDescription
+
+@typing.final
+class ShardMove(google.protobuf.message.Message):
+    """A replica move that is running or waiting. `ShardHealth.copies` has the progress of its copy."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    SHARD_FIELD_NUMBER: builtins.int
+    FROM_NODES_FIELD_NUMBER: builtins.int
+    TO_NODES_FIELD_NUMBER: builtins.int
+    REASON_FIELD_NUMBER: builtins.int
+    STARTED_FIELD_NUMBER: builtins.int
+    WAITS_FOR_FIELD_NUMBER: builtins.int
+    BLOCKED_FIELD_NUMBER: builtins.int
+    shard: builtins.int
+    reason: builtins.str
+    """Machine-readable reason, such as "node_down". Later releases may add reasons."""
+    started: builtins.bool
+    waits_for: builtins.str
+    """Human-readable description of the condition that delays the move; empty if there is none."""
+    blocked: builtins.bool
+    """Whether the move is necessary, and that condition may last until an operator acts."""
+    @property
+    def from_nodes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """Ids of the nodes that lose a replica."""
+
+    @property
+    def to_nodes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """Ids of the nodes that get a replica; empty until the move starts."""
+
+    def __init__(
+        self,
+        *,
+        shard: builtins.int = ...,
+        from_nodes: collections.abc.Iterable[builtins.int] | None = ...,
+        to_nodes: collections.abc.Iterable[builtins.int] | None = ...,
+        reason: builtins.str = ...,
+        started: builtins.bool = ...,
+        waits_for: builtins.str = ...,
+        blocked: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["blocked", b"blocked", "from_nodes", b"from_nodes", "reason", b"reason", "shard", b"shard", "started", b"started", "to_nodes", b"to_nodes", "waits_for", b"waits_for"]) -> None: ...
+
+global___ShardMove = ShardMove
 
 @typing.final
 class Problem(google.protobuf.message.Message):
@@ -402,12 +485,15 @@ class DescribeClusterResponse(google.protobuf.message.Message):
     ANSWERED_BY_FIELD_NUMBER: builtins.int
     VERSION_FIELD_NUMBER: builtins.int
     HEALTH_FIELD_NUMBER: builtins.int
+    AUTOPILOT_FIELD_NUMBER: builtins.int
+    MOVES_FIELD_NUMBER: builtins.int
     cluster_id: builtins.str
     feature_level: builtins.int
     """The cluster's feature level; see `RaiseFeatureLevel`."""
     answered_by: builtins.int
     """Id and version of the responding node."""
     version: builtins.str
+    autopilot: global___AutopilotMode.ValueType
     @property
     def nodes(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___NodeDescription]: ...
     @property
@@ -415,6 +501,10 @@ class DescribeClusterResponse(google.protobuf.message.Message):
     @property
     def health(self) -> global___ClusterHealth:
         """Cluster health as seen by the responding node."""
+
+    @property
+    def moves(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ShardMove]:
+        """All running replica moves, followed by up to 100 that cannot start."""
 
     def __init__(
         self,
@@ -426,9 +516,11 @@ class DescribeClusterResponse(google.protobuf.message.Message):
         answered_by: builtins.int = ...,
         version: builtins.str = ...,
         health: global___ClusterHealth | None = ...,
+        autopilot: global___AutopilotMode.ValueType = ...,
+        moves: collections.abc.Iterable[global___ShardMove] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["health", b"health"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["answered_by", b"answered_by", "cluster_id", b"cluster_id", "feature_level", b"feature_level", "health", b"health", "nodes", b"nodes", "shards", b"shards", "version", b"version"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["answered_by", b"answered_by", "autopilot", b"autopilot", "cluster_id", b"cluster_id", "feature_level", b"feature_level", "health", b"health", "moves", b"moves", "nodes", b"nodes", "shards", b"shards", "version", b"version"]) -> None: ...
 
 global___DescribeClusterResponse = DescribeClusterResponse
 
@@ -719,6 +811,31 @@ class RebalanceResponse(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["moves", b"moves", "transfers", b"transfers"]) -> None: ...
 
 global___RebalanceResponse = RebalanceResponse
+
+@typing.final
+class SetAutopilotRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    MODE_FIELD_NUMBER: builtins.int
+    mode: global___AutopilotMode.ValueType
+    def __init__(
+        self,
+        *,
+        mode: global___AutopilotMode.ValueType = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["mode", b"mode"]) -> None: ...
+
+global___SetAutopilotRequest = SetAutopilotRequest
+
+@typing.final
+class SetAutopilotResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___SetAutopilotResponse = SetAutopilotResponse
 
 @typing.final
 class RaiseFeatureLevelRequest(google.protobuf.message.Message):

@@ -55,6 +55,11 @@ class ClusterStub(object):
                 request_serializer=kontiki_dot_v1_dot_cluster__pb2.RebalanceRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_cluster__pb2.RebalanceResponse.FromString,
                 )
+        self.SetAutopilot = channel.unary_unary(
+                '/kontiki.v1.Cluster/SetAutopilot',
+                request_serializer=kontiki_dot_v1_dot_cluster__pb2.SetAutopilotRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_cluster__pb2.SetAutopilotResponse.FromString,
+                )
         self.RaiseFeatureLevel = channel.unary_unary(
                 '/kontiki.v1.Cluster/RaiseFeatureLevel',
                 request_serializer=kontiki_dot_v1_dot_cluster__pb2.RaiseFeatureLevelRequest.SerializeToString,
@@ -126,6 +131,14 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetAutopilot(self, request, context):
+        """Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
+        feature level 9.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RaiseFeatureLevel(self, request, context):
         """Raises the feature level, enabling features that older releases do not support. Every node must
         support the level; otherwise the call fails with CONFLICT (code 207) and names a node that does
@@ -177,6 +190,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.Rebalance,
                     request_deserializer=kontiki_dot_v1_dot_cluster__pb2.RebalanceRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_cluster__pb2.RebalanceResponse.SerializeToString,
+            ),
+            'SetAutopilot': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetAutopilot,
+                    request_deserializer=kontiki_dot_v1_dot_cluster__pb2.SetAutopilotRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_cluster__pb2.SetAutopilotResponse.SerializeToString,
             ),
             'RaiseFeatureLevel': grpc.unary_unary_rpc_method_handler(
                     servicer.RaiseFeatureLevel,
@@ -327,6 +345,23 @@ class Cluster(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/Rebalance',
             kontiki_dot_v1_dot_cluster__pb2.RebalanceRequest.SerializeToString,
             kontiki_dot_v1_dot_cluster__pb2.RebalanceResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def SetAutopilot(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/SetAutopilot',
+            kontiki_dot_v1_dot_cluster__pb2.SetAutopilotRequest.SerializeToString,
+            kontiki_dot_v1_dot_cluster__pb2.SetAutopilotResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

@@ -76,6 +76,14 @@ class ClusterStub:
     ]
     """Distributes shards and leaders evenly across the nodes. Returns the moves that it started."""
 
+    SetAutopilot: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.SetAutopilotRequest,
+        kontiki.v1.cluster_pb2.SetAutopilotResponse,
+    ]
+    """Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
+    feature level 9.
+    """
+
     RaiseFeatureLevel: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.RaiseFeatureLevelRequest,
         kontiki.v1.cluster_pb2.RaiseFeatureLevelResponse,
@@ -142,6 +150,14 @@ class ClusterAsyncStub:
         kontiki.v1.cluster_pb2.RebalanceResponse,
     ]
     """Distributes shards and leaders evenly across the nodes. Returns the moves that it started."""
+
+    SetAutopilot: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.SetAutopilotRequest,
+        kontiki.v1.cluster_pb2.SetAutopilotResponse,
+    ]
+    """Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
+    feature level 9.
+    """
 
     RaiseFeatureLevel: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.RaiseFeatureLevelRequest,
@@ -225,6 +241,16 @@ class ClusterServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.cluster_pb2.RebalanceResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.RebalanceResponse]]:
         """Distributes shards and leaders evenly across the nodes. Returns the moves that it started."""
+
+    @abc.abstractmethod
+    def SetAutopilot(
+        self,
+        request: kontiki.v1.cluster_pb2.SetAutopilotRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.cluster_pb2.SetAutopilotResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.SetAutopilotResponse]]:
+        """Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
+        feature level 9.
+        """
 
     @abc.abstractmethod
     def RaiseFeatureLevel(

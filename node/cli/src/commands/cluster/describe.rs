@@ -3,7 +3,7 @@
 use kontiki_client::{Admin, latest as v1};
 use serde_json::{Value, json};
 
-use super::health;
+use super::{autopilot, health};
 use crate::commands::CommandError;
 use crate::commands::output::{self, format_duration, line, list};
 
@@ -32,6 +32,8 @@ pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
     let shards: Vec<_> = cluster.shards.iter().map(shard_row).collect();
     let columns = ["SHARD", "LEADER", "TERM", "VOTERS", "MOVING", "PARTITIONS", "HEALTH"];
     output::table(&columns, &shards)?;
+    line("")?;
+    autopilot::print(&cluster)?;
     health::print_problems(&cluster)
 }
 
@@ -102,7 +104,7 @@ fn shard_health(shard: &v1::ShardDescription) -> String {
     if problems.is_empty() { "ok".to_owned() } else { problems.join(", ") }
 }
 
-fn copy_progress(copy: &v1::ReplicaCopy) -> String {
+pub(super) fn copy_progress(copy: &v1::ReplicaCopy) -> String {
     let format_bytes = |bytes: u64| format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20));
     let (node, sent) = (copy.node_id, format_bytes(copy.sent_bytes));
     match copy.remaining_bytes.map(format_bytes) {
@@ -151,6 +153,8 @@ fn cluster_json(cluster: &v1::DescribeClusterResponse) -> Value {
         "version": cluster.version,
         "nodes": nodes.collect::<Value>(),
         "shards": cluster.shards.iter().map(shard_json).collect::<Value>(),
+        "autopilot": autopilot::mode_name(cluster.autopilot()),
+        "moves": autopilot::moves_json(cluster),
         "whole": cluster.health.as_ref().map(|health| health.whole),
         "problems": health::problems_json(cluster),
     })
@@ -172,6 +176,8 @@ fn shard_json(shard: &v1::ShardDescription) -> Value {
         "voters": shard.voters,
         "moving": shard.moving,
         "partitions": shard.partitions,
+        "size_bytes": shard.size_bytes,
+        "pinned": shard.pinned,
         "has_quorum": health.has_quorum,
         "at_risk": health.at_risk,
         "under_replicated": health.under_replicated,

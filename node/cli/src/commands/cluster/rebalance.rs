@@ -1,5 +1,8 @@
 //! `kontiki cluster rebalance`: distributes shards and leaders evenly.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use clap::Args;
 use kontiki_client::{Admin, latest as v1};
 use serde_json::{Value, json};
@@ -8,6 +11,10 @@ use super::poll::{self, PollStatus};
 use crate::commands::CommandError;
 use crate::commands::globals::ms;
 use crate::commands::output::{self, line, list};
+
+/// An empty node that has been unreachable for this long is not awaited. It is less than the
+/// default time after which the autopilot empties a node.
+const NEW_NODE_WAIT_MS: i64 = 600_000;
 
 /// Arguments of `cluster rebalance`.
 #[derive(Debug, Args)]
@@ -30,9 +37,13 @@ pub(super) async fn run(
         poll::until(admin, wait_ms, json, empty_nodes_status).await?;
     }
     let plan = admin.rebalance(v1::RebalanceRequest { dry_run }).await?;
+    let started = RefCell::default();
+    let status = |cluster: &v1::DescribeClusterResponse| {
+        move_status(cluster, &plan.moves, &mut started.borrow_mut())
+    };
     if json {
         if let Some(wait_ms) = args.wait {
-            poll::until(admin, wait_ms, json, |cluster| move_status(cluster, &plan.moves)).await?;
+            poll::until(admin, wait_ms, json, status).await?;
         }
         let moves = plan.moves.iter();
         let moves = moves.map(
@@ -50,7 +61,7 @@ pub(super) async fn run(
     }
     print_plan(&plan, dry_run)?;
     if let Some(wait_ms) = args.wait {
-        poll::until(admin, wait_ms, json, |cluster| move_status(cluster, &plan.moves)).await?;
+        poll::until(admin, wait_ms, json, status).await?;
         line("All shard moves are complete")?;
     }
     Ok(())
@@ -79,8 +90,10 @@ fn print_plan(plan: &v1::RebalanceResponse, dry_run: bool) -> Result<(), Command
 
 /// Checks that no empty node is unreachable. A plan would leave such a new node empty.
 fn empty_nodes_status(cluster: &v1::DescribeClusterResponse) -> PollStatus {
+    let now_ms = cluster.health.as_ref().map_or(0, |health| health.time_ms);
     let is_awaited = |node: &&v1::NodeDescription| {
-        node.state() == v1::NodeState::Active && node.replicas == 0 && !node.reachable
+        let is_recent = node.unreachable_since_ms.is_some_and(|ms| now_ms - ms < NEW_NODE_WAIT_MS);
+        node.state() == v1::NodeState::Active && node.replicas == 0 && is_recent
     };
     let nodes = Vec::from_iter(cluster.nodes.iter().filter(is_awaited).map(|node| node.node_id));
     if nodes.is_empty() {
@@ -89,11 +102,14 @@ fn empty_nodes_status(cluster: &v1::DescribeClusterResponse) -> PollStatus {
     PollStatus::Pending(format!("start or remove the unreachable empty nodes: {}", list(&nodes)))
 }
 
-/// Checks whether every shard has its planned voters and no move is in progress.
+/// Checks whether every planned move has started, and no move is in progress. The autopilot may
+/// redirect, continue or cancel a move, so `started` collects the shards that were seen moving.
 fn move_status(
     cluster: &v1::DescribeClusterResponse,
     moves: &[v1::rebalance_response::Move],
+    started: &mut BTreeSet<u32>,
 ) -> PollStatus {
+    started.extend(cluster.shards.iter().filter(|it| !it.moving.is_empty()).map(|it| it.shard));
     let sorted = |nodes: &[u32]| {
         let mut nodes = nodes.to_vec();
         nodes.sort_unstable();
@@ -101,8 +117,9 @@ fn move_status(
     };
     let is_in_place = |shard: &v1::ShardDescription| {
         let planned = moves.iter().find(|planned| planned.shard == shard.shard);
+        let planned = planned.filter(|_| !started.contains(&shard.shard));
         shard.moving.is_empty()
-            && planned.is_none_or(|planned| sorted(&planned.to) == sorted(&shard.voters))
+            && planned.is_none_or(|planned| sorted(&planned.from) != sorted(&shard.voters))
     };
     let pending: Vec<u32> = cluster
         .shards

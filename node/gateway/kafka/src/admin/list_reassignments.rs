@@ -45,7 +45,7 @@ async fn find(
     requested: Option<&[request::ListPartitionReassignmentsTopics]>,
 ) -> Result<Vec<OngoingTopicReassignment>, AdminError> {
     let shards = session.describe_cluster().await.map_err(AdminError::of_cluster)?.shards;
-    let moving = shards.iter().filter(|shard| !shard.moving.is_empty());
+    let moving = shards.iter().filter(|shard| shard.is_reassigning());
     let moving: BTreeMap<u32, &ShardDescription> =
         moving.map(|shard| (shard.shard.0, shard)).collect();
     if moving.is_empty() {

@@ -160,7 +160,7 @@ async fn reassign_shard(
     let (number, order) = (shard.shard, order_of(shard, targets)?);
     let moved = match order {
         Some(order) => session.reassign_shard(number, order).await,
-        None if shard.moving.is_empty() => {
+        None if !shard.is_reassigning() => {
             let reason =
                 format!("no reassignment is in progress for this partition (shard {number})");
             return Err(AdminError::new(ResponseError::NoReassignmentInProgress, reason));

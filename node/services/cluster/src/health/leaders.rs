@@ -26,6 +26,8 @@ pub(crate) struct Leadership<'a> {
     pub(crate) has_quorum: Option<bool>,
     /// The leader's report on its own replica.
     pub(crate) status: Option<&'a status_response::Shard>,
+    /// The size of the largest replica. A new leader may have measured its own during the copy.
+    pub(crate) size_bytes: Option<u64>,
 }
 
 impl Leadership<'_> {
@@ -80,10 +82,11 @@ fn leadership<'a>(statuses: &[ReplicaReport<'a>]) -> Leadership<'a> {
         let mut own = statuses.iter().filter(|(_, status)| status.replica == follower.leader);
         own.any(|(_, status)| status.term < follower.term)
     });
+    let size_bytes = statuses.iter().filter_map(|(_, status)| status.size_bytes).max();
     match (reported, leading) {
         (Some((_, status)), _) => {
             let leader = Some(ReplicaId(status.leader).node());
-            Leadership { term, leader, has_quorum: None, status: None }
+            Leadership { term, leader, has_quorum: None, status: None, size_bytes }
         }
         (None, Some((node, status))) => {
             let has_quorum = match status.role() {
@@ -91,9 +94,9 @@ fn leadership<'a>(statuses: &[ReplicaReport<'a>]) -> Leadership<'a> {
                 Role::LeaderWithoutQuorum => Some(false),
                 Role::Leader | Role::Follower => Some(true),
             };
-            Leadership { term, leader: Some(*node), has_quorum, status: Some(status) }
+            Leadership { term, leader: Some(*node), has_quorum, status: Some(status), size_bytes }
         }
-        (None, None) => Leadership { term, ..Leadership::default() },
+        (None, None) => Leadership { term, size_bytes, ..Leadership::default() },
     }
 }
 

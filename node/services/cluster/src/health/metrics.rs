@@ -63,6 +63,16 @@ impl Collector for HealthMetrics {
         for (name, help, is) in SHARDS {
             gauge(name, help, description.shards.iter().filter(|shard| is(shard)).count() as u64)?;
         }
+        gauge(
+            "cluster_moves_blocked",
+            "Necessary replica moves that may wait until an operator acts",
+            description.moves.iter().filter(|it| it.is_blocked).count() as u64,
+        )?;
+        gauge(
+            "cluster_autopilot_mode",
+            "The autopilot's mode: 0 is off, 1 is repair, and 2 is balance",
+            description.autopilot as u64,
+        )?;
         let others = description.nodes.iter();
         let others = others.filter(|one| one.state != NodeState::Removed);
         let others: Vec<_> = others.filter(|one| one.node != description.observer).collect();

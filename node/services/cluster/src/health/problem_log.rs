@@ -98,6 +98,8 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::AtRisk
         | ProblemKind::Starting
         | ProblemKind::TooFewReplicas
+        | ProblemKind::MoveBlocked
+        | ProblemKind::TooFewShards
         | ProblemKind::Moving
         | ProblemKind::OldFeatureLevel => (*kind, Vec::new(), Vec::new()),
     }

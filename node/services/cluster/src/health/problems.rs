@@ -63,6 +63,8 @@ pub enum ProblemKind {
     /// Shards have fewer replicas than the replication factor, although there are active nodes to
     /// host more.
     TooFewReplicas,
+    /// Necessary replica moves may wait until an operator acts.
+    MoveBlocked,
     /// A node's data is not encrypted, although its settings, another node, or the attributes of
     /// SQS queues or SNS topics suggest that it should be.
     NotEncrypted,
@@ -72,6 +74,8 @@ pub enum ProblemKind {
     Moving,
     /// A node is being removed.
     Leaving,
+    /// The cluster has more nodes than data shards, so some nodes lead no writes.
+    TooFewShards,
     /// The cluster's feature level (the version number that enables new behavior) is lower than all
     /// nodes support.
     OldFeatureLevel,
@@ -99,10 +103,12 @@ impl ProblemKind {
             Self::StaleCatalog => "stale_catalog",
             Self::SlowLink => "slow_link",
             Self::TooFewReplicas => "too_few_replicas",
+            Self::MoveBlocked => "move_blocked",
             Self::NotEncrypted => "not_encrypted",
             Self::Starting => "starting",
             Self::Moving => "moving",
             Self::Leaving => "leaving",
+            Self::TooFewShards => "too_few_shards",
             Self::OldFeatureLevel => "old_feature_level",
         }
     }
@@ -127,10 +133,13 @@ impl ProblemKind {
             | Self::StaleCatalog
             | Self::SlowLink
             | Self::TooFewReplicas
+            | Self::MoveBlocked
             | Self::NotEncrypted => Severity::Warning,
-            Self::Starting | Self::Moving | Self::Leaving | Self::OldFeatureLevel => {
-                Severity::Notice
-            }
+            Self::Starting
+            | Self::Moving
+            | Self::Leaving
+            | Self::TooFewShards
+            | Self::OldFeatureLevel => Severity::Notice,
         }
     }
 }
@@ -236,7 +245,7 @@ pub(super) fn unencrypted_nodes(nodes: &[NodeDescription]) -> Option<Problem> {
     Some(Problem { nodes, ..problem(ProblemKind::NotEncrypted, text, advice) })
 }
 
-fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Problem {
+pub(super) fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Problem {
     let (nodes, shards) = (Vec::new(), Vec::new());
     Problem { kind, text, advice: advice.into(), since_ms: 0, nodes, shards }
 }

@@ -111,6 +111,13 @@ impl Cluster {
         })
     }
 
+    /// Returns the nodes that a peer cannot reach, according to its latest report.
+    pub(crate) fn reported_unreachable(&self, peer: NodeId) -> Vec<NodeId> {
+        let reports = self.0.health.survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let nodes = reports.get(&peer).into_iter().flat_map(|(_, it)| &it.unreachable_nodes);
+        nodes.copied().map(NodeId).collect()
+    }
+
     /// Whether a peer has reported that this node, with its current disk, was removed.
     pub(crate) fn is_reported_removed(&self) -> bool {
         let removed = &self.0.health.survey.removed;
@@ -179,6 +186,8 @@ impl Cluster {
         let shards = self.0.raft.shards();
         self.0.applied.sample(&shards);
         let catching_up = !self.0.health.latest().has_caught_up;
+        let unreachable = self.known_nodes().into_keys().filter(|it| !self.0.raft.reachable(*it));
+        let waiting_moves = self.0.autopilot.lock().waiting.clone();
         StatusResponse {
             node_id: self.0.node.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -193,6 +202,8 @@ impl Cluster {
             catching_up,
             disk_full: disk.free < self.0.free_bytes_append_min,
             damaged_batches: super::damage::report(self.0.raft.damaged_batches()),
+            unreachable_nodes: unreachable.map(|node| node.0).collect(),
+            waiting_moves,
         }
     }
 
@@ -221,6 +232,7 @@ impl Cluster {
         };
         let ids =
             |replicas: Vec<ReplicaId>| replicas.into_iter().map(|replica| replica.0).collect();
+        let size_bytes = self.0.autopilot.lock().sizes.get(&status.shard).copied();
         status_response::Shard {
             shard: status.shard.0,
             replica: status.replica.0,
@@ -237,6 +249,7 @@ impl Cluster {
             copies: shard.copies().into_iter().map(copy).collect(),
             incomplete: shard.is_incomplete(),
             awaits_repair: self.0.raft.awaits_repair(shard.id()),
+            size_bytes,
             halted_index: shard.halted_at().filter(|_| status.failed).map(|index| index.0),
         }
     }

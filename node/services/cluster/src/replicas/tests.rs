@@ -19,6 +19,8 @@ fn placement(bootstrapped: bool, voters: &[ReplicaId]) -> Placement {
         incarnations: BTreeMap::from([(NODE, 2), (NodeId(2), 1), (NodeId(3), 1)]),
         superseded: None,
         order: None,
+        reason: None,
+        pinned: None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Adds data shards to a running cluster.
 
 use kontiki_storage::batch::WriteBatch;
+use kontiki_storage::id::NodeId;
 
 use crate::catalog::cluster::SHARDS_MAX;
 use crate::catalog::{Catalog, Cluster, Placement, Reply, plan};
@@ -9,6 +10,7 @@ use crate::rejection::Rejection;
 pub(super) fn apply(
     catalog: &mut Catalog,
     total: u32,
+    unavailable: Option<&[NodeId]>,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
     let cluster = catalog.require_cluster()?.clone();
@@ -18,7 +20,7 @@ pub(super) fn apply(
     if total > SHARDS_MAX {
         return Err(Rejection::invalid("total", total, &format!("at most {SHARDS_MAX}")));
     }
-    let planned = plan::plan_shards(catalog, total);
+    let planned = plan::plan_shards(catalog, total, unavailable.unwrap_or_default());
     if planned.iter().any(|shard| shard.nodes.is_empty()) {
         return Err(Rejection::invalid("the number of active nodes", 0, "at least 1"));
     }

@@ -8,7 +8,9 @@ use kontiki_storage::id::{NodeId, ShardId};
 use crate::catalog::cluster::{REPLICATION_FACTOR_MAX, SHARDS_MAX};
 use crate::catalog::command::InitCluster;
 use crate::catalog::plan::ReplicaDistribution;
-use crate::catalog::{Catalog, Cluster, Node, NodeState, Placement, Reply};
+use crate::catalog::{
+    AutopilotMode, Catalog, Cluster, FeatureLevel, Node, NodeState, Placement, Reply,
+};
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
@@ -39,7 +41,7 @@ pub(super) fn apply(
 
     let mut distribution = ReplicaDistribution::of(catalog);
     for shard in (1..=init.shard_count).map(ShardId) {
-        let nodes = distribution.add_shard(init.replication_factor);
+        let nodes = distribution.add_shard(init.replication_factor, &[]);
         catalog.put_placement(Placement::initial(shard, &nodes), batch);
     }
     let cluster = Cluster {
@@ -53,6 +55,8 @@ pub(super) fn apply(
         bootstrap_shard_count: None,
         hashed_shard_count: None,
         last_backup_ms: None,
+        autopilot: (init.feature_level >= FeatureLevel::AUTOPILOT)
+            .then_some(AutopilotMode::Balance),
     };
     catalog.put_cluster(cluster, batch);
     Ok(Reply::Done)

@@ -7,7 +7,9 @@ use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use crate::catalog::cluster::REPLICATION_FACTOR_MAX;
-use crate::catalog::{Catalog, FeatureLevel, NodeState, Placement, PlacementVersion, Reply};
+use crate::catalog::{
+    Catalog, FeatureLevel, MoveReason, NodeState, Placement, PlacementVersion, Reply,
+};
 use crate::rejection::Rejection;
 
 pub(super) fn place(
@@ -15,6 +17,7 @@ pub(super) fn place(
     shard: ShardId,
     version: PlacementVersion,
     nodes: &[NodeId],
+    reason: Option<MoveReason>,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
     let placement = placement_at_version(catalog, shard, version)?;
@@ -27,6 +30,12 @@ pub(super) fn place(
     if distinct.is_empty() || distinct.len() != nodes.len() || nodes.len() > limit {
         let expected = format!("1 to {REPLICATION_FACTOR_MAX} distinct nodes");
         return Err(Rejection::invalid("nodes", nodes.len(), &expected));
+    }
+    // Pinning a shard to its present nodes keeps the version from which this move was planned.
+    let unpinned_only =
+        [MoveReason::TooFewReplicas, MoveReason::SharedRack, MoveReason::UnevenReplicas];
+    if placement.is_pinned() && reason.is_some_and(|reason| unpinned_only.contains(&reason)) {
+        return Err(Rejection::PlacementChanged { shard, expected: version, current: version });
     }
     if placement.initialized {
         for node in &distinct {
@@ -45,9 +54,16 @@ pub(super) fn place(
         target.push(existing.unwrap_or_else(|| placement.issue(node)));
     }
     target.sort_unstable();
+    let was_pinned = placement.is_pinned();
+    let stays_pinned = was_pinned && reason != Some(MoveReason::Rebalance);
+    placement.pinned = (stays_pinned || reason == Some(MoveReason::Manual)).then_some(true);
     if placement.desired_voters() == target {
+        if placement.is_pinned() != was_pinned {
+            catalog.put_placement(placement, batch);
+        }
         return Ok(Reply::Placed { version, target });
     }
+    placement.reason = reason;
     if !placement.initialized {
         placement.voters.clone_from(&target);
     }

@@ -1,7 +1,7 @@
 //! Tracks the distribution of replicas over the active nodes, and picks the node for the next
 //! replica.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kontiki_storage::id::NodeId;
 
@@ -11,7 +11,6 @@ use crate::catalog::{Catalog, NodeState};
 struct NodeLoad {
     rack: Option<String>,
     replicas: usize,
-    is_available: bool,
 }
 
 /// The active nodes, each with its planned number of replicas.
@@ -26,24 +25,13 @@ impl ReplicaDistribution {
         let active = catalog.nodes().filter(|node| node.state == NodeState::Active);
         let loads = active.map(|node| {
             let rack = node.spec.rack.clone();
-            (node.spec.node, NodeLoad { rack, replicas: 0, is_available: true })
+            (node.spec.node, NodeLoad { rack, replicas: 0 })
         });
         let mut distribution = Self { loads: loads.collect() };
         for replica in catalog.placements().flat_map(|placement| placement.desired_voters()) {
             distribution.add_replica(replica.node());
         }
         distribution
-    }
-
-    /// Marks the nodes that cannot take a replica now, because they are unreachable or full.
-    pub(super) fn with_unavailable(mut self, nodes: &BTreeSet<NodeId>) -> Self {
-        self.loads.iter_mut().for_each(|(node, load)| load.is_available = !nodes.contains(node));
-        self
-    }
-
-    /// Whether the node is active, and can take a replica now.
-    pub(super) fn is_available(&self, node: NodeId) -> bool {
-        self.loads.get(&node).is_some_and(|load| load.is_available)
     }
 
     /// Stops counting the catalog's replicas on `nodes`. The catalog carries no records, so
@@ -54,10 +42,10 @@ impl ReplicaDistribution {
 
     /// Picks the nodes of a new shard, and counts its replicas. Returns fewer nodes than
     /// `replication_factor` if fewer are active.
-    pub(crate) fn add_shard(&mut self, replication_factor: u32) -> Vec<NodeId> {
+    pub(crate) fn add_shard(&mut self, replication_factor: u32, avoided: &[NodeId]) -> Vec<NodeId> {
         let mut nodes = Vec::new();
         for _ in 0..replication_factor {
-            let Some(node) = self.best_node(&nodes) else { break };
+            let Some(node) = self.best_node(&nodes, avoided) else { break };
             self.add_replica(node);
             nodes.push(node);
         }
@@ -74,11 +62,9 @@ impl ReplicaDistribution {
         self.loads.get(&node).map_or(0, |load| load.replicas)
     }
 
-    /// Returns the nodes in ascending order of replica count.
-    pub(super) fn by_replicas(&self) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = self.loads.keys().copied().collect();
-        nodes.sort_by_key(|node| (self.replicas(*node), *node));
-        nodes
+    /// Returns the active nodes.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.loads.keys().copied()
     }
 
     /// Counts one more replica on `node`.
@@ -103,18 +89,16 @@ impl ReplicaDistribution {
     }
 
     /// Picks the node for a new replica of a shard that has replicas on `present`. Prefers an
-    /// unused rack, then an available node, then the one with the fewest replicas.
-    pub(crate) fn best_node(&self, present: &[NodeId]) -> Option<NodeId> {
-        let free = self.loads.keys().copied().filter(|node| !present.contains(node));
+    /// unused rack, then a node that is not `avoided`, then the one with the fewest replicas.
+    pub(crate) fn best_node(&self, present: &[NodeId], avoided: &[NodeId]) -> Option<NodeId> {
+        let free = self.nodes().filter(|node| !present.contains(node));
         free.min_by_key(|node| {
-            let crowding = self.same_rack_count(*node, present);
-            (crowding, !self.is_available(*node), self.replicas(*node), *node)
+            (
+                self.same_rack_count(*node, present),
+                avoided.contains(node),
+                self.replicas(*node),
+                *node,
+            )
         })
-    }
-
-    /// Returns the [best node](Self::best_node) if it is available. A rack that is down is thus
-    /// awaited, and not replaced by a second replica in another rack.
-    pub(super) fn best_available_node(&self, present: &[NodeId]) -> Option<NodeId> {
-        self.best_node(present).filter(|node| self.is_available(*node))
     }
 }

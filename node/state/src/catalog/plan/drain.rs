@@ -1,11 +1,10 @@
 //! Plans the moves that drain a node.
 
-use std::collections::BTreeSet;
+use kontiki_storage::id::{NodeId, ShardId};
 
-use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
-
-use super::{Move, ReplicaDistribution};
-use crate::catalog::Catalog;
+use super::planner::{DISK_PERCENT_MAX, Pace, Planner};
+use super::{Blocker, Liveness, Move, Observations};
+use crate::catalog::{Catalog, MoveReason};
 
 /// The moves needed to drain a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -16,41 +15,43 @@ pub struct DrainPlan {
     pub blocked: Vec<ShardId>,
 }
 
-/// Plans to move every replica off `node`. If a replica has no eligible target, it is removed
-/// instead, provided that its shard still meets the replication factor. That can apply to the
-/// catalog, which starts with a replica on every initial node.
-///
-/// Skips shards that are not initialized yet, have a lost replica, or need one of the `unavailable`
-/// nodes: plan again later.
-pub fn plan_drain(catalog: &Catalog, node: NodeId, unavailable: &BTreeSet<NodeId>) -> DrainPlan {
-    let factor = catalog.cluster().map_or(1, |cluster| cluster.replication_factor);
-    let required = usize::try_from(factor).expect("the replication factor is at most 9");
-    let mut distribution = ReplicaDistribution::of(catalog).with_unavailable(unavailable);
-    let mut plan = DrainPlan::default();
-    for placement in catalog.placements().filter(|placement| placement.initialized) {
-        let desired: Vec<NodeId> =
-            placement.desired_voters().iter().copied().map(ReplicaId::node).collect();
-        let repairing =
-            placement.desired_voters().iter().any(|replica| placement.lost.contains(replica));
-        if !desired.contains(&node) || repairing {
-            continue;
-        }
-        let mut nodes: Vec<NodeId> =
-            desired.iter().copied().filter(|other| *other != node).collect();
-        match distribution.best_node(&desired) {
-            Some(other) if !distribution.is_available(other) => continue,
-            Some(other) => {
-                distribution.add_replica(other);
-                nodes.push(other);
-            }
-            None if nodes.len() >= required => {}
-            None => {
-                plan.blocked.push(placement.shard);
+/// Returns the effect of draining a node, which may still be active.
+pub fn plan_drain(catalog: &Catalog, node: NodeId, observations: &Observations) -> DrainPlan {
+    let mut planner = Planner::new(catalog, observations, Pace::Immediate);
+    planner.drain(node);
+    let plan = planner.finish();
+    let blocked = plan.waiting.iter().filter(|waiting| waiting.blocker == Blocker::NoNode);
+    DrainPlan { blocked: blocked.map(|waiting| waiting.shard).collect(), moves: plan.moves }
+}
+
+impl Planner<'_> {
+    /// Plans to move every replica off `node`. If a replica has no eligible target, it is removed
+    /// instead, provided that its shard still meets the replication factor. That can apply to the
+    /// catalog, which starts with a replica on every initial node.
+    ///
+    /// Skips shards that are not initialized yet or have a lost replica: plan again later.
+    pub(super) fn drain(&mut self, node: NodeId) {
+        let (from, reason) = (Some(node), MoveReason::NodeRemoval);
+        for placement in self.catalog.placements().filter(|placement| placement.initialized) {
+            let present = self.nodes(placement);
+            let is_repairing =
+                placement.desired_voters().iter().any(|replica| placement.lost.contains(replica));
+            if !present.contains(&node) || is_repairing {
                 continue;
             }
+            match self.target(placement.shard, &present, from, DISK_PERCENT_MAX) {
+                Ok(to) => self.replace(placement, from, &[to], reason),
+                Err(Blocker::NoNode) if present.len() > self.replication_factor() => {
+                    self.replace(placement, from, &[], reason);
+                }
+                Err(Blocker::Unavailable(to))
+                    if self.observations.liveness(to) >= Some(Liveness::Suspect)
+                        && self.is_surplus(placement, node) =>
+                {
+                    self.replace(placement, from, &[], reason);
+                }
+                Err(blocker) => self.wait(placement, from, reason, blocker),
+            }
         }
-        distribution.remove_replica(node);
-        plan.moves.push(Move::of(placement, nodes));
     }
-    plan
 }

@@ -16,12 +16,13 @@ pub struct NewShard {
 
 /// Plans the shards that bring the cluster to `total` data shards. Each replica goes to the active
 /// node with the fewest data replicas, in a rack that the shard does not use yet if there is one.
-pub fn plan_shards(catalog: &Catalog, total: u32) -> Vec<NewShard> {
+/// Within that rule for racks, the `unavailable` nodes come last.
+pub fn plan_shards(catalog: &Catalog, total: u32, unavailable: &[NodeId]) -> Vec<NewShard> {
     let Some(cluster) = catalog.cluster() else { return Vec::new() };
     let mut distribution = ReplicaDistribution::of(catalog);
     distribution.exclude_catalog(catalog_nodes(catalog));
     let plan = |shard| {
-        let mut nodes = distribution.add_shard(cluster.replication_factor);
+        let mut nodes = distribution.add_shard(cluster.replication_factor, unavailable);
         nodes.sort_unstable();
         NewShard { shard: ShardId(shard), nodes }
     };

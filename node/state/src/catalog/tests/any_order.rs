@@ -9,8 +9,7 @@ use proptest::prelude::*;
 use crate::catalog::tests::{Shard, spec};
 use crate::catalog::{
     AlterTopic, Bind, Command, CreateExchange, CreateSubscription, CreateTopic, Destination,
-    ExchangeKind, FeatureLevel, InitCluster, Limits, NodeState, PlacementVersion, Reply, Route,
-    Start, plan,
+    ExchangeKind, FeatureLevel, InitCluster, Limits, PlacementVersion, Reply, Route, Start, plan,
 };
 use crate::filter::{FilterText, Language, PatternSyntax};
 use crate::fixtures::Scripted as _;
@@ -72,12 +71,14 @@ fn command() -> impl Strategy<Value = Command> {
         2 => (topic(), prop::collection::vec((1..20_u64).prop_map(PartitionId), 0..12))
             .prop_map(|(topic, partitions)| Command::PartitionsPurged { topic, partitions }),
         3 => (shard(), version(), prop::collection::vec(node(), 1..4))
-            .prop_map(|(shard, version, nodes)| Command::PlaceShard { shard, version, nodes }),
+            .prop_map(|(shard, version, nodes)| {
+                Command::PlaceShard { shard, version, nodes, reason: None }
+            }),
         4 => (shard(), version(), prop::collection::vec(replica(), 1..4)).prop_map(
             |(shard, version, voters)| Command::CommitPlacement { shard, version, voters }
         ),
         1 => (0..9_u32).prop_map(|count| Command::AllocateProducerIds { count }),
-        1 => (2..6_u32).prop_map(|total| Command::AddShards { total }),
+        1 => (2..6_u32).prop_map(|total| Command::AddShards { total, unavailable: None }),
         6 => routing_command(),
         3 => subscription_command(),
     ]
@@ -198,19 +199,11 @@ proptest! {
 /// a node that is being removed, or rebalances the cluster.
 fn planned_commands(shard: &Shard) -> Vec<Command> {
     let catalog = &shard.catalog;
-    let mut moves = BTreeMap::new();
-    for one in plan::plan_rebalance(catalog, &[].into()) {
-        moves.insert(one.shard, one);
-    }
-    for node in catalog.nodes().filter(|node| node.state == NodeState::Draining) {
-        for one in plan::plan_drain(catalog, node.spec.node, &[].into()).moves {
-            moves.insert(one.shard, one);
-        }
-    }
-    for one in plan::plan_repair(catalog, &[].into()) {
-        moves.insert(one.shard, one);
-    }
-    moves.into_values().map(plan::Move::command).collect()
+    let observations = super::autopilot::observe(catalog, &[]);
+    let mut planned = plan::plan_rebalance(catalog, &observations);
+    planned.extend(plan::next(catalog, &observations).moves);
+    let moves = BTreeMap::from_iter(planned.into_iter().map(|one| (one.shard, one)));
+    moves.into_values().map(|one| one.command(catalog)).collect()
 }
 
 /// Simulates the completion of all shard moves: tells the catalog that each shard now has its

@@ -11,8 +11,10 @@ use crate::settings::Overrides;
 
 fn rebalance(shard: &mut Shard) {
     settle(shard);
-    for planned in plan::plan_rebalance(&shard.catalog, &[].into()) {
-        shard.apply(&planned.command()).unwrap();
+    for planned in
+        plan::plan_rebalance(&shard.catalog, &super::autopilot::observe(&shard.catalog, &[]))
+    {
+        shard.apply(&planned.command(&shard.catalog)).unwrap();
     }
     settle(shard);
 }
@@ -36,7 +38,7 @@ fn grown(initial: u32, nodes: u32, total: u32, rebalances_first: bool) -> Shard 
     if rebalances_first {
         rebalance(&mut shard);
     }
-    shard.apply(&Command::AddShards { total }).unwrap();
+    shard.apply(&Command::AddShards { total, unavailable: None }).unwrap();
     rebalance(&mut shard);
     shard
 }

@@ -106,7 +106,7 @@ fn a_throttle_applies_only_while_a_shard_moves_and_no_replica_is_lost() {
     shard.apply(&Command::JoinNode(spec(4, 1, None))).unwrap();
     let placement = shard.catalog.placement(SHARD).unwrap().clone();
     let (version, nodes) = (placement.version, [1, 2, 4].map(NodeId).to_vec());
-    shard.apply(&Command::PlaceShard { shard: SHARD, version, nodes }).unwrap();
+    shard.apply(&Command::PlaceShard { shard: SHARD, version, nodes, reason: None }).unwrap();
     assert_eq!(rates(&shard), [Some(5), Some(7)]);
     // The replicas of a dead node are moved without being marked as lost.
     assert_eq!(shard.catalog.copy_throttle(NodeId(1), |node| node != NodeId(3)), None);

@@ -109,13 +109,16 @@ pub(super) fn step(shard: &mut Shard, words: &ScriptLine<'_>) -> Vec<String> {
             shard: at(),
             version: version(shard, at(), words),
             nodes: words.list("nodes").into_iter().map(NodeId).collect(),
+            reason: None,
         },
         "commit" => Command::CommitPlacement {
             shard: at(),
             version: version(shard, at(), words),
             voters: words.list::<String>("voters").iter().map(|text| replica(text)).collect(),
         },
-        "add_shards" => Command::AddShards { total: words.number("total").unwrap() },
+        "add_shards" => {
+            Command::AddShards { total: words.number("total").unwrap(), unavailable: None }
+        }
         "producer_ids" => Command::AllocateProducerIds { count: words.arg(0) },
         "level" => Command::SetFeatureLevel { level: FeatureLevel(words.arg(0)) },
         _ => return query(&shard.catalog, words),
@@ -164,7 +167,7 @@ fn format_reply(reply: &Reply) -> Vec<String> {
 }
 
 fn query(catalog: &Catalog, words: &ScriptLine<'_>) -> Vec<String> {
-    let down = || words.list("down").into_iter().map(NodeId).collect();
+    let down = || super::autopilot::observe(catalog, &words.list::<u32>("down"));
     let format_moves = |moves: &[plan::Move]| -> Vec<String> {
         let nodes =
             |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
@@ -201,7 +204,7 @@ fn query(catalog: &Catalog, words: &ScriptLine<'_>) -> Vec<String> {
             lines.extend(plan.blocked.iter().map(|shard| format!("shard {shard} is blocked")));
             lines
         }
-        "plan_repair" => format_moves(&plan::plan_repair(catalog, &down())),
+        "plan_repair" => format_moves(&plan::next(catalog, &down()).moves),
         "plan_rebalance" => format_moves(&plan::plan_rebalance(catalog, &down())),
         "leaders" => {
             let preferred = plan::leader_preferences(catalog);

@@ -154,7 +154,7 @@ fn catalog_samples() -> Vec<(&'static str, Command)> {
         ("add_partitions", C::AddPartitions { topic, total: 3, validate_only }),
         ("delete_topic", C::DeleteTopic { topic }),
         ("purged", C::PartitionsPurged { topic, partitions: vec![PartitionId(1)] }),
-        ("place", C::PlaceShard { shard, version, nodes: vec![node] }),
+        ("place", C::PlaceShard { shard, version, nodes: vec![node], reason: None }),
         ("commit", C::CommitPlacement { shard, version, voters: vec![replica] }),
         ("producer_ids", C::AllocateProducerIds { count: 1_000 }),
         ("level", C::SetFeatureLevel { level: FeatureLevel(1) }),

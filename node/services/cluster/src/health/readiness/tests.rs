@@ -26,6 +26,8 @@ fn placement(shard: u32) -> Placement {
         incarnations: BTreeMap::from([(NodeId(1), 1), (NodeId(2), 1), (OWN, 1)]),
         superseded: None,
         order: None,
+        reason: None,
+        pinned: None,
     }
 }
 
@@ -95,6 +97,9 @@ impl Fixture {
             partitions: 0,
             replicas: [1, 2, 3].map(|node| voter(number, node)).to_vec(),
             copies: Vec::new(),
+            size_bytes: None,
+            is_moved_automatically: false,
+            is_pinned: false,
             replicas_wanted: 3,
             has_quorum: true,
             at_risk: false,

@@ -1,0 +1,129 @@
+//! Runs the [planner](plan::next) on the catalog's leader, and proposes its moves.
+//!
+//! * `observe`: the planner's inputs
+//! * `moves`: describes running and waiting moves for operators
+
+pub(crate) mod moves;
+mod observe;
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+use kontiki_proto::node::status_response::WaitingMove;
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::{
+    AutopilotMode, Catalog, Command, FeatureLevel, MoveReason, NodeState, plan,
+};
+use kontiki_storage::id::{NodeId, ShardId};
+
+use self::observe::NodeTimers;
+use crate::Cluster;
+
+/// The most waiting moves in a status report.
+const WAITING_MOVES_MAX: usize = 100;
+/// The number of check intervals between two measurements of the replicas' sizes.
+const CHECKS_PER_MEASUREMENT: u32 = 10;
+
+/// The autopilot's state in memory. Losing it only delays moves.
+#[derive(Default)]
+pub(crate) struct Autopilot(Mutex<State>);
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) timers: NodeTimers,
+    /// The size of each local replica.
+    pub(crate) sizes: BTreeMap<ShardId, u64>,
+    /// The waiting moves of this node's latest plan; empty unless it leads the catalog.
+    pub(crate) waiting: Vec<WaitingMove>,
+}
+
+impl Autopilot {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("nothing panics under this lock")
+    }
+
+    /// Whether replacements are pending, which a new catalog leader would delay by restarting the
+    /// downtimes.
+    pub(crate) fn has_pending_replacements(&self) -> bool {
+        self.lock().waiting.iter().any(|it| it.reason == MoveReason::NodeDown.name())
+    }
+}
+
+impl Cluster {
+    /// Sets the autopilot's mode. Running moves continue.
+    ///
+    /// # Errors
+    /// The feature level is too low, or the catalog is unavailable.
+    pub async fn set_autopilot(&self, mode: AutopilotMode) -> Result<(), Error> {
+        let node = &self.0.shards;
+        node.catalog_barrier(node.default_deadline()).await?;
+        let (needed, current) = (FeatureLevel::AUTOPILOT, node.feature_level());
+        if current >= needed {
+            self.propose(Command::SetAutopilot(mode)).await?;
+            Box::pin(node.sync_catalog_all()).await;
+        } else if mode != AutopilotMode::Off {
+            let detail = format!(
+                "the autopilot requires feature level {needed}, but the cluster is at {current}: \
+                 upgrade all nodes, then run `kontiki cluster raise-feature-level`"
+            );
+            return Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail));
+        }
+        Ok(())
+    }
+
+    /// Starts the next replica moves, and removes the leaving nodes that hold no more replicas.
+    /// Runs on the catalog's leader, whose term is `term`.
+    pub(crate) async fn plan(&self, term: u64) {
+        self.0.autopilot.lock().timers.lead(term, tokio::time::Instant::now());
+        let described = self.latest();
+        let (mode, plan) = self.with_catalog(|catalog| {
+            (catalog.autopilot(), plan::next(catalog, &self.observe(catalog, &described)))
+        });
+        let describe = |waiting| moves::report(waiting, &self.0.options);
+        let mut waiting = Vec::from_iter(plan.waiting.iter().map(describe));
+        waiting.sort_by_key(|waiting| !waiting.blocked);
+        waiting.truncate(WAITING_MOVES_MAX);
+        self.0.autopilot.lock().waiting = waiting;
+        for planned in plan.moves {
+            if self.with_catalog(Catalog::autopilot) != mode {
+                return;
+            }
+            let (shard, reason) = (planned.shard, planned.reason.name());
+            let nodes = Vec::from_iter(planned.nodes.iter().map(|node| node.0));
+            match self.place(planned).await {
+                Ok(()) => tracing::info!(%shard, ?nodes, reason, "moving replicas"),
+                Err(error) => tracing::debug!(%shard, %error, "failed to propose a planned move"),
+            }
+        }
+        for node in self.with_catalog(drained_nodes) {
+            if let Err(error) = self.propose(Command::RemoveNode { node }).await {
+                tracing::debug!(%node, %error, "failed to remove a drained node");
+            }
+        }
+    }
+
+    /// Proposes a move.
+    pub(crate) async fn place(&self, planned: plan::Move) -> Result<(), Error> {
+        self.propose(self.with_catalog(|catalog| planned.command(catalog))).await.map(drop)
+    }
+
+    /// Measures the local replicas periodically. Never returns.
+    pub(crate) async fn measure_replicas(self) {
+        let interval = self.0.options.check_interval();
+        loop {
+            let sizes = self.0.raft.replica_sizes();
+            // A node that has just started has no data replicas yet.
+            let checks = if sizes.len() > 1 { CHECKS_PER_MEASUREMENT } else { 1 };
+            self.0.autopilot.lock().sizes = sizes;
+            tokio::time::sleep(interval.saturating_mul(checks)).await;
+        }
+    }
+}
+
+fn drained_nodes(catalog: &Catalog) -> Vec<NodeId> {
+    let draining = catalog.nodes().filter(|node| node.state == NodeState::Draining);
+    let is_empty = |node: &NodeId| {
+        catalog.placements().flat_map(|it| it.replicas()).all(|replica| replica.node() != *node)
+    };
+    draining.map(|node| node.spec.node).filter(is_empty).collect()
+}
