@@ -70,6 +70,7 @@ impl Bug {
                 | RaftMutant::TicksFillChannel
                 | RaftMutant::ShortHeartbeatTimeout
                 | RaftMutant::KeepWrongConnection
+                | RaftMutant::LearnerInQuorum
                 | RaftMutant::NoQuorumProbe
                 | RaftMutant::IgnoreReadErrors,
             ) => Profile::Liveness,

@@ -366,6 +366,7 @@ impl SeedParams {
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
+        let has_moves = kinds.contains(&"move-shard");
         let has_streams = clients.contains(&Workload::StreamWorker);
         Self {
             seed,
@@ -392,18 +393,7 @@ impl SeedParams {
             amqp_lease_ms: 3_000,
             raft: settings::raft(&mut rng),
             broker: settings::broker(seed, has_streams, &mut rng),
-            cluster: kontiki_broker::cluster::Options {
-                shards: rng.random_range(1..=3),
-                replication_factor: 3,
-                check_ms: rng.random_range(100..=600),
-                call_timeout_ms: 1_500,
-                leader_return_ms: 3_000,
-                leader_keep_ms: 8_000,
-                leader_moves_max: 2,
-                rejoin: false,
-                founding_wait_ms: 1_200,
-                backup_age_ms_max: 0,
-            },
+            cluster: settings::cluster(seed, has_moves, &mut rng),
         }
     }
 

@@ -5,6 +5,8 @@
 //! A scenario injects its fault, keeps it for a while, ends it, and waits until the cluster is
 //! healthy. Slow links stay slow until the end of the run.
 
+mod moves;
+
 use std::time::Duration;
 
 use kontiki_raft::{Status, inspect};
@@ -67,10 +69,14 @@ pub enum Scenario {
     MinorityLeader,
     /// A follower loses its disk, and the snapshot transfer takes longer than the log is retained.
     SlowRebuild,
+    /// During a move, the leader reaches only a learner.
+    LeaderWithLearner,
+    /// A voter's node stays down until the autopilot has replaced its replicas, and then returns.
+    LostNode,
 }
 
 impl Scenario {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::DistantNodes,
         Self::LeaderStall,
         Self::FollowerStall,
@@ -80,6 +86,8 @@ impl Scenario {
         Self::SwappedAddresses,
         Self::MinorityLeader,
         Self::SlowRebuild,
+        Self::LeaderWithLearner,
+        Self::LostNode,
     ];
 
     /// Returns the scenario for a seed. Consecutive seeds cycle through all scenarios.
@@ -102,6 +110,8 @@ impl Scenario {
             Self::SwappedAddresses => "swapped-addresses",
             Self::MinorityLeader => "minority-leader",
             Self::SlowRebuild => "slow-rebuild",
+            Self::LeaderWithLearner => "leader-with-learner",
+            Self::LostNode => "lost-node",
         }
     }
 
@@ -113,6 +123,7 @@ impl Scenario {
             Self::WrongPeer => 6_000,
             Self::DistantNodes | Self::MinorityLeader => INTERVAL_MS_MIN,
             Self::LeaderStall | Self::FollowerStall | Self::LongStall => 20_000,
+            Self::LeaderWithLearner | Self::LostNode => 25_000,
         }
     }
 }
@@ -131,6 +142,10 @@ struct ActiveScenario {
     record: ScenarioRecord,
     is_held: bool,
     is_done: bool,
+    /// Whether the leader has been cut off together with a learner.
+    is_isolated: bool,
+    /// The repairs that were missing when a lost node returned.
+    unreplaced: Vec<String>,
 }
 
 impl Fault for ScenarioFault {
@@ -149,6 +164,8 @@ impl Fault for ScenarioFault {
             .inspect_err(|reason| self.blocked_reason.clone_from(reason))?;
         let mut followers: Vec<u32> = cluster.members().filter(|node| *node != leader).collect();
         followers.shuffle(&mut self.rng);
+        let voters = moves::voters(cluster, leader);
+        followers.sort_by_key(|node| !voters.contains(node));
         let victims = inject(cluster, scenario, leader, &followers, number);
         let suites = Topics::of(&cluster.params.clients).suites.into_iter();
         let record = ScenarioRecord {
@@ -164,8 +181,15 @@ impl Fault for ScenarioFault {
         };
         let detail = format!("{}: leader n{leader}, victims {victims:?}", scenario.name());
         cluster.record_event(None, scenario.name(), "");
-        self.running =
-            Some(ActiveScenario { scenario, victims, record, is_held: true, is_done: false });
+        self.running = Some(ActiveScenario {
+            scenario,
+            victims,
+            record,
+            is_held: true,
+            is_done: false,
+            is_isolated: false,
+            unreplaced: Vec::new(),
+        });
         Ok(detail)
     }
 
@@ -176,6 +200,11 @@ impl Fault for ScenarioFault {
             running.release(cluster, number);
         }
         let elapsed = now - running.record.from;
+        let awaits_learner =
+            running.scenario == Scenario::LeaderWithLearner && !running.is_isolated;
+        if awaits_learner && running.is_held && elapsed.is_multiple_of(POLL_MS) {
+            running.isolate_with_learner(cluster, number);
+        }
         if running.is_held || elapsed < INTERVAL_MS_MIN || !elapsed.is_multiple_of(POLL_MS) {
             return;
         }
@@ -206,6 +235,9 @@ impl ActiveScenario {
         self.is_held = false;
         cluster.record_event(Some(number), "recovery begins", self.scenario.name());
         cluster.heal_links(number);
+        if self.scenario == Scenario::LostNode {
+            self.unreplaced = moves::unreplaced(cluster, self.victims[0]);
+        }
         let is_stall = matches!(
             self.scenario,
             Scenario::LeaderStall | Scenario::FollowerStall | Scenario::LongStall
@@ -222,6 +254,7 @@ impl ActiveScenario {
 
     fn health_problems(&self, cluster: &Cluster) -> Vec<String> {
         let mut health_problems = cluster.health_problems(LAG_MAX);
+        health_problems.extend_from_slice(&self.unreplaced);
         if self.scenario == Scenario::UnreadableLeader {
             let unreadable = cluster.unreadable_payloads(self.victims[0]);
             let count = unreadable.expect("no scenario corrupts a row").len();
@@ -260,9 +293,11 @@ impl ActiveScenario {
                 let has_installed = self.installed_snapshots(cluster) > 0;
                 (!has_installed).then_some("the replica was rebuilt without a snapshot")
             }
-            // Verified elsewhere: a disk stall when it ends, and unreadable payloads by waiting for
-            // their repair.
-            Scenario::LeaderStall
+            Scenario::LeaderWithLearner => (!self.is_isolated).then_some("no learner caught up"),
+            // Verified elsewhere: a disk stall and a lost node when they end, and unreadable
+            // payloads by waiting for their repair.
+            Scenario::LostNode
+            | Scenario::LeaderStall
             | Scenario::FollowerStall
             | Scenario::LongStall
             | Scenario::UnreadableLeader
@@ -287,13 +322,13 @@ fn ready_leader(cluster: &Cluster, scenario: Scenario) -> Result<u32, String> {
             return Err("the log is not purged yet, so a rebuild needs no snapshot".to_owned());
         }
     }
-    if status(cluster, leader).is_none_or(|it| it.voters.len() != cluster.members().count()) {
-        return Err("not every node is a voter of the shard".to_owned());
+    if moves::voters(cluster, leader).len() != cluster.params.cluster.replication_factor as usize {
+        return Err("the shard lacks a voter".to_owned());
     }
     cluster.health_problems(LAG_MAX).into_iter().next().map_or(Ok(leader), Err)
 }
 
-/// Injects the fault and returns the impaired nodes.
+/// Injects the fault and returns the impaired nodes. `followers` begins with the voters.
 fn inject(
     cluster: &mut Cluster,
     scenario: Scenario,
@@ -335,8 +370,7 @@ fn inject(
         }
         Scenario::WrongPeer => {
             cluster.addresses.redirect(follower, other);
-            cluster.stop(follower, StopMode::Killed);
-            vec![follower]
+            vec![kill(cluster, follower)]
         }
         Scenario::SwappedAddresses => {
             // Pick the leader or the other follower. The followers are in random order, so this
@@ -360,7 +394,14 @@ fn inject(
             set_latency(cluster, follower, Some(Duration::from_millis(50)));
             vec![follower]
         }
+        Scenario::LeaderWithLearner => vec![leader, kill(cluster, followers[2])],
+        Scenario::LostNode => vec![kill(cluster, if follower < other { leader } else { follower })],
     }
+}
+
+fn kill(cluster: &mut Cluster, node: u32) -> u32 {
+    cluster.stop(node, StopMode::Killed);
+    node
 }
 
 /// Sets the one-way latency between a node and all other nodes.

@@ -75,8 +75,8 @@ impl Feature {
 
     /// Whether the feature can run in a profile.
     fn suits_profile(&self, profile: Profile) -> bool {
-        // A scenario's time limits assume one data shard with a replica on every node. A backup is
-        // restored into a cluster with the initial number of shards.
+        // A scenario's time limits assume one data shard. A backup is restored into a cluster with
+        // the initial number of shards.
         !self.clients.contains(&Workload::ShardAdder)
             || !matches!(profile, Profile::Liveness | Profile::Restore)
     }

@@ -7,8 +7,8 @@ use crate::faults::{SCENARIO, Scenario};
 use crate::workload::Workload;
 
 impl SeedParams {
-    /// Configures a run with one scripted fault: few clients, and one data shard with a replica on
-    /// every node. Also sets the node count, the duration and the settings that the fault needs.
+    /// Configures a run with one scripted fault: few clients, and one data shard. Also sets the
+    /// node count, the duration and the settings that the fault needs.
     pub(super) fn with_scenario(mut self, scenario: Scenario) -> Self {
         self.scenario = Some(scenario);
         self.nodes = if scenario == Scenario::MinorityLeader { 5 } else { 3 };
@@ -61,6 +61,7 @@ impl SeedParams {
                 // snapshot transfer.
                 self.cluster.leader_keep_ms = 600_000;
             }
+            Scenario::LeaderWithLearner | Scenario::LostNode => self.add_spare_nodes(scenario),
             Scenario::LeaderStall
             | Scenario::FollowerStall
             | Scenario::WrongPeer
@@ -68,5 +69,16 @@ impl SeedParams {
             | Scenario::MinorityLeader => {}
         }
         self
+    }
+
+    /// Adds two nodes without a replica of the data shard.
+    fn add_spare_nodes(&mut self, scenario: Scenario) {
+        (self.nodes, self.bootstrap_nodes) = (5, 5);
+        if scenario == Scenario::LostNode {
+            (self.cluster.node_down_ms, self.cluster.node_up_ms) = (3_000, 1_000);
+        } else {
+            // The scenario waits for the learner of one leader.
+            self.cluster.leader_keep_ms = 600_000;
+        }
     }
 }

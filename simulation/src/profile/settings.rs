@@ -1,4 +1,4 @@
-//! The Raft and broker settings that a seed chooses.
+//! The Raft, broker and cluster settings that a seed chooses.
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
@@ -41,6 +41,30 @@ pub(super) fn broker(seed: u64, has_streams: bool, rng: &mut SmallRng) -> kontik
     options.route.open_timeout_ms = 500;
     if has_streams {
         options.queues.receive_bytes_max = receive_bytes_max(seed);
+    }
+    options
+}
+
+/// Returns the cluster settings. In half of the runs whose faults move replicas, the autopilot
+/// reacts within the duration of a fault.
+pub(super) fn cluster(
+    seed: u64,
+    has_moves: bool,
+    rng: &mut SmallRng,
+) -> kontiki_broker::cluster::Options {
+    let mut options = kontiki_broker::cluster::Options {
+        shards: rng.random_range(1..=3),
+        check_ms: rng.random_range(100..=600),
+        call_timeout_ms: 1_500,
+        leader_return_ms: 3_000,
+        leader_keep_ms: 8_000,
+        leader_moves_max: 2,
+        ..kontiki_broker::cluster::Options::default()
+    };
+    let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "autopilot"));
+    if has_moves && rng.random_bool(0.5) {
+        options.node_down_ms = rng.random_range(1_000..=3_000);
+        options.node_up_ms = rng.random_range(500..=3_000);
     }
     options
 }
