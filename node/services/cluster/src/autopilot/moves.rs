@@ -52,10 +52,14 @@ pub(crate) fn describe(
         })
     };
     let mut moves = Vec::from_iter(shards.iter().filter_map(running));
-    // The leader's report can be older than the start of a move.
+    // The leader's report can be older than the start of a move. A running move already names a new
+    // node that is down.
     let is_waiting = |it: &&status_response::WaitingMove| {
         catalog.placement(ShardId(it.shard)).is_some_and(|placement| {
-            it.from_node.is_none_or(|node| placement.desired_nodes().contains(&NodeId(node)))
+            it.from_node.map(NodeId).is_none_or(|node| {
+                let is_joining = placement.joining_nodes().any(|joining| joining == node);
+                placement.desired_nodes().contains(&node) && (it.blocked || !is_joining)
+            })
         })
     };
     moves.extend(waiting.iter().filter(is_waiting).map(|waiting| MoveDescription {

@@ -150,7 +150,8 @@ impl<'a> Planner<'a> {
     ) -> bool {
         let busy = to.iter().copied().find(|node| self.is_receiving(*node));
         let is_new = |node: &NodeId| self.observations.liveness(*node) != Some(Liveness::Up);
-        let new = to.iter().copied().find(is_new).filter(|_| reason != MoveReason::NodeDown);
+        let needs_uptime = self.pace == Pace::Gradual && reason != MoveReason::NodeDown;
+        let new = to.iter().copied().find(is_new).filter(|_| needs_uptime);
         let blocker =
             self.suspension.or(new.map(Blocker::UnstableNode)).or(busy.map(Blocker::Receiving));
         match blocker {
