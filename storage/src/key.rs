@@ -70,6 +70,7 @@ pub mod group;
 pub mod index;
 mod local;
 mod log;
+mod moved;
 pub mod parameter;
 mod partition;
 pub mod queue;
@@ -90,6 +91,7 @@ pub use self::local::{
     segments_live,
 };
 pub use self::log::{raft_entries, raft_entry, raft_purged, raft_reverted, raft_rows, raft_vote};
+pub use self::moved::{is_row_of, partition_ranges};
 pub use self::partition::{
     aborted, aborted_from, aborted_offset, all_positions, all_producers, batch, batch_offset,
     batches, is_aborted_key, is_producer_key, partition, partition_of, partitions, position,

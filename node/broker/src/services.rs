@@ -89,6 +89,9 @@ impl ReadHandler for Services {
                         .await;
                 }
                 Request::Sizes(ids) => return Topics::sizes(&reading, &ids).await,
+                Request::CopiedBytes(id) => {
+                    return Topics::copied_bytes(&reading, PartitionId(id)).await;
+                }
                 Request::Receive(receive) => QueueRequest::Receive(receive),
                 Request::AwaitDeliveries { queue, messages, wait_ms } => {
                     QueueRequest::AwaitDeliveries { queue: PartitionId(queue), messages, wait_ms }

@@ -1,6 +1,7 @@
 //! Sends commands to the leader of a shard, on whichever node, and decodes the replies.
 
 use bytes::Bytes;
+use kontiki_state::Rejection;
 use kontiki_state::catalog::{self, Catalog, FeatureLevel};
 use kontiki_state::restore::{BackupId, QueueEnds, RestoreCommand, RestoreStatus};
 use kontiki_state::shard::{self, decode_outcome};
@@ -9,7 +10,9 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::error::{Error, Kind};
+use crate::moves::Followed;
 use crate::node::Node;
+use crate::route::{ProposalFuture, Router};
 use crate::route::{ProposeOptions, Retries, Routing};
 
 impl Node {
@@ -245,7 +248,8 @@ impl Node {
     }
 
     /// Proposes an encoded command. Its order in the shard is fixed when this function returns,
-    /// before the future is polled.
+    /// before the future is polled. A command that [follows](shard::Command::followed_partition) its
+    /// partition to another shard loses that order.
     pub fn call(
         &self,
         shard: ShardId,
@@ -253,19 +257,33 @@ impl Node {
         payloads: Vec<Bytes>,
         options: ProposeOptions,
     ) -> impl Future<Output = Result<shard::Reply, Error>> + Send + use<> {
-        let mut proposal = self.router.propose(shard, command, payloads, options);
-        let router = self.router.clone();
-        let ProposeOptions { quorum_deadline, deadline, .. } = options;
+        let proposal = self.router.propose(shard, command.clone(), payloads.clone(), options);
+        let call = Followed { router: self.router.clone(), shard, command, payloads, options };
         async move {
-            let response = tokio::select! {
-                biased;
-                response = tokio::time::timeout_at(deadline, &mut proposal) => response.ok(),
-                _ = router.quorum_timeout(shard, quorum_deadline),
-                    if quorum_deadline < deadline => None,
-            };
-            let reply = response.unwrap_or_else(|| Err(proposal.timeout_error()))?;
-            decode_outcome(&reply)?.map_err(Error::from)
+            match call.router.outcome(shard, proposal, options).await? {
+                Err(moved @ Rejection::PartitionMoved { .. }) => Box::pin(call.repeat(moved)).await,
+                outcome => outcome.map_err(Error::from),
+            }
         }
+    }
+}
+
+impl Router {
+    /// Waits for the result of a proposal, within the deadlines of its options.
+    pub(crate) async fn outcome(
+        &self,
+        shard: ShardId,
+        mut proposal: ProposalFuture,
+        options: ProposeOptions,
+    ) -> Result<shard::Outcome, Error> {
+        let ProposeOptions { quorum_deadline, deadline, .. } = options;
+        let response = tokio::select! {
+            biased;
+            response = tokio::time::timeout_at(deadline, &mut proposal) => response.ok(),
+            _ = self.quorum_timeout(shard, quorum_deadline), if quorum_deadline < deadline => None,
+        };
+        let reply = response.unwrap_or_else(|| Err(proposal.timeout_error()))?;
+        Ok(decode_outcome(&reply)?)
     }
 }
 
@@ -289,6 +307,7 @@ fn retry_safety(command: &partition::Command) -> Retries {
         | Command::SkipBatch { .. }
         | Command::EraseRecords(_)
         | Command::FinishSweep { .. }
+        | Command::Move { .. }
         | Command::RaiseLevel { .. } => Retries::Safe,
         // Committing an offset is idempotent, because offsets only increase. Resetting one is
         // idempotent only with a nonzero `generation`, by which the shard detects a retry.
@@ -300,6 +319,7 @@ fn retry_safety(command: &partition::Command) -> Retries {
         Command::Append(_)
         | Command::AppendAt { .. }
         | Command::AppendResuming { .. }
+        | Command::AppendMoved { .. }
         | Command::AppendEvents(_)
         | Command::DeleteRecords { before: None, .. } => Retries::Unsafe,
     }

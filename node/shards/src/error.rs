@@ -202,6 +202,19 @@ impl Error {
         Self::new(Kind::Unavailable, Code::STOPPING, detail)
     }
 
+    /// The partition is moving to another shard; the request was not applied.
+    #[must_use]
+    pub fn moved() -> Self {
+        let detail = "the partition is moving to another shard; the request was not applied: retry";
+        Self::new(Kind::Unavailable, Code::PARTITION_MOVED, detail)
+    }
+
+    /// Whether a move has refused the request, which should be repeated on the current shard.
+    #[must_use]
+    pub fn is_moved(&self) -> bool {
+        self.code == Code::PARTITION_MOVED && self.kind == Kind::Unavailable
+    }
+
     /// Returns the error that ends a stream because the client's credentials or permissions have
     /// changed.
     #[must_use]

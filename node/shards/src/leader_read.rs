@@ -190,6 +190,27 @@ impl ReadContext<'_> {
         }
     }
 
+    /// Checks that no move has frozen or taken away one of these partitions. Call it after reading
+    /// their rows, which a move removes.
+    ///
+    /// # Errors
+    /// [`Error::moved`], or a storage error.
+    pub async fn check_hosted(
+        &self,
+        partitions: impl IntoIterator<Item = PartitionId>,
+    ) -> Result<(), Error> {
+        let is_moving = |id| {
+            let state = self.read_rows(|view, space| read::partition(view, space, id))?;
+            Ok(state.is_some_and(|state| state.is_moving()))
+        };
+        let found = partitions.into_iter().map(is_moving).find(|it| !matches!(it, Ok(false)));
+        if self.check_corruption(found.unwrap_or(Ok(false))).await? {
+            Err(Error::moved())
+        } else {
+            Ok(())
+        }
+    }
+
     /// The deadline for waiting for a partition that is still being created.
     pub fn creation_deadline(&self) -> Instant {
         (self.started + CREATION_WAIT).min(self.deadline)
@@ -243,7 +264,13 @@ impl ReadContext<'_> {
 }
 
 fn live(state: PartitionState) -> Result<PartitionState, Error> {
-    if state.is_live() { Ok(state) } else { Err(deleted_error()) }
+    if state.is_live() { Ok(state) } else { Err(absent_error(&state)) }
+}
+
+/// Returns the error for a partition that is not live: it is moving, or else deleted.
+#[must_use]
+pub fn absent_error(state: &PartitionState) -> Error {
+    if state.is_moving() { Error::moved() } else { deleted_error() }
 }
 
 /// Whether a partition was deleted for good: its row is gone, and its id cannot be used again.

@@ -44,6 +44,7 @@ pub mod leader_read;
 mod leadership;
 mod machine;
 pub mod memory;
+pub mod moves;
 mod name_filter;
 mod node;
 pub mod options;

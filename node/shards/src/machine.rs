@@ -20,6 +20,7 @@ use kontiki_storage::{Error, View, WriteBatch};
 use crate::catalog::CatalogCopy;
 use crate::gaps::BatchGaps;
 use crate::hub::ChangeHub;
+use crate::moves::{ChangeTracker, ChangeTrackers};
 
 /// Observes changes of queues and exchanges as this node's replicas apply them. Implementations
 /// must not block: that would stall the shard's log.
@@ -47,6 +48,9 @@ pub trait QueueEvents: Send + Sync {
     /// queue that was closed or deleted.
     fn consumers_changed(&self, shard: ShardId, queues: &Queues, changed: &[(PartitionId, u64)]);
 
+    /// Called when a move has frozen or opened a partition, which may be a queue.
+    fn queue_moved(&self, shard: ShardId, queue: PartitionId);
+
     /// Called when a leader on this node is given a command that may make messages available to
     /// consumers.
     fn submitted(&self, replica: &Shard, brings: ConsumerWakeup);
@@ -56,6 +60,7 @@ pub trait QueueEvents: Send + Sync {
 pub(crate) struct Machines {
     pub(crate) catalog: Arc<CatalogCopy>,
     pub(crate) hub: Arc<ChangeHub>,
+    pub(crate) trackers: Arc<ChangeTrackers>,
     pub(crate) queues: Arc<dyn QueueEvents>,
 }
 
@@ -70,6 +75,7 @@ impl MachineFactory for Machines {
                 shard,
                 machine: None,
                 hub: Arc::clone(&self.hub),
+                tracker: self.trackers.of(shard),
                 queues,
                 effects,
                 restored: false,
@@ -166,6 +172,7 @@ struct PartitionsReplica {
     shard: ShardId,
     machine: Option<ShardMachine>,
     hub: Arc<ChangeHub>,
+    tracker: Arc<ChangeTracker>,
     queues: Arc<dyn QueueEvents>,
     effects: Effects,
     /// Whether a restore from a backup has replaced the shard's state since changes were last
@@ -208,8 +215,10 @@ impl Machine for PartitionsReplica {
     ) -> Result<Bytes, Error> {
         let machine =
             self.machine.as_mut().expect("the state is loaded before any entry is applied");
+        let earlier_ops = batch.ops().len();
         let reply =
             machine.apply(view, domain_stamp(stamp), command, payloads, batch, &mut self.effects);
+        self.tracker.applied(&batch.ops()[earlier_ops..]);
         check_level(machine)?;
         for effect in self.effects.data.drain(..) {
             match effect {
@@ -218,6 +227,10 @@ impl Machine for PartitionsReplica {
                 | Effect::StreamChanged { watch_id: partition }
                 | Effect::LookupsChanged { partition }
                 | Effect::PartitionCreated { partition } => {
+                    self.changed.insert(partition);
+                }
+                Effect::PartitionMoved { partition } => {
+                    self.queues.queue_moved(self.shard, partition);
                     self.changed.insert(partition);
                 }
                 Effect::ConsumerChanged { queue, key } => self.changed_consumers.push((queue, key)),
@@ -237,6 +250,7 @@ impl Machine for PartitionsReplica {
     }
 
     fn written(&mut self) {
+        self.tracker.written();
         if std::mem::take(&mut self.restored) {
             self.notify_loaded();
         }

@@ -22,6 +22,7 @@ use crate::error::Error;
 use crate::hub::ChangeHub;
 use crate::machine::{Machines, QueueEvents};
 use crate::memory::Memory;
+use crate::moves::{AppendOrder, ChangeTrackers};
 use crate::options::{InvalidOption, Options};
 use crate::read::ReadHandler;
 use crate::read_limits::ReadLimits;
@@ -104,6 +105,10 @@ pub struct Node {
     pub(crate) refusal_log: RefusalLog,
     /// The setting `raft.erasure_deadline_ms`.
     pub(crate) erasure_deadline_ms: u64,
+    /// The setting `raft.copy_bytes_per_second`.
+    pub copy_bytes_per_second: u64,
+    pub(crate) appends: AppendOrder,
+    pub(crate) trackers: Arc<ChangeTrackers>,
     reads_waiting: Gauge,
     raft_metrics: kontiki_raft::Metrics,
     stopping: watch::Sender<bool>,
@@ -133,12 +138,14 @@ impl Node {
         let accounting = Arc::new(Accounting::open(engine.as_ref())?);
         let catalog = CatalogCopy::new(engine.as_ref())?;
         let hub = Arc::new(ChangeHub::default());
+        let trackers = Arc::new(ChangeTrackers::default());
         let machines = Machines {
+            trackers: Arc::clone(&trackers),
             catalog: Arc::clone(&catalog),
             hub: Arc::clone(&hub),
             queues: Arc::clone(&start.queues),
         };
-        let erasure_deadline_ms = start.raft.erasure_deadline_ms;
+        let kontiki_raft::Options { erasure_deadline_ms, copy_bytes_per_second, .. } = start.raft;
         let raft_metrics = kontiki_raft::Metrics::default();
         let (raft, committer) = RaftNode::start(kontiki_raft::RaftNodeConfig {
             node,
@@ -181,6 +188,9 @@ impl Node {
             schema_refusals: Counter::default(),
             refusal_log: RefusalLog::default(),
             erasure_deadline_ms,
+            copy_bytes_per_second,
+            appends: AppendOrder::default(),
+            trackers,
             reads_waiting,
             raft_metrics,
             stopping: watch::channel(false).0,

@@ -159,6 +159,10 @@ impl Router {
         }))
     }
 
+    pub(crate) fn catalog(&self) -> &CatalogCopy {
+        &self.0.catalog
+    }
+
     /// Rejects all further proposals.
     pub fn stop(&self) {
         self.0.stopping.store(true, Ordering::Release);

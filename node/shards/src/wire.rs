@@ -8,6 +8,7 @@ pub mod call;
 mod isolation;
 mod queue;
 mod select;
+mod timing;
 
 use bytes::Bytes;
 use kontiki_state::codec::{self, Undecodable};
@@ -167,83 +168,9 @@ pub enum Request {
         #[n(1)]
         wait_ms: u32,
     },
-}
-
-impl Request {
-    /// Returns the time that the request may wait for data, in milliseconds.
-    #[must_use]
-    pub fn wait_ms(&self) -> u32 {
-        match self {
-            Self::Fetch(fetch) => fetch.wait_ms,
-            Self::Receive(receive) => receive.wait_ms,
-            Self::Select(select) => select.wait_ms,
-            Self::ReadEvents { wait_ms, .. }
-            | Self::Replicated { wait_ms, .. }
-            | Self::AwaitDeliveries { wait_ms, .. } => *wait_ms,
-            Self::Offsets(_)
-            | Self::Sizes(_)
-            | Self::Peek(_)
-            | Self::Queues(_)
-            | Self::Positions(_)
-            | Self::Attach(_)
-            | Self::FeedPauses(_)
-            | Self::Redrives(_)
-            | Self::PurgeRefused { .. }
-            | Self::SkipDamaged { .. }
-            | Self::Group { .. }
-            | Self::Transaction(_)
-            | Self::AppendEvents(_)
-            | Self::EventVisibility(_)
-            | Self::Lookup(_)
-            | Self::Tracking(_)
-            | Self::GatewayHeartbeat { .. }
-            | Self::Consumer(_) => 0,
-        }
-    }
-
-    /// Sets how long the request may wait for data, so that a retry waits only for the remaining
-    /// time.
-    pub(crate) fn set_wait_ms(&mut self, wait_ms: u32) {
-        match self {
-            Self::Fetch(fetch) => fetch.wait_ms = wait_ms,
-            Self::Receive(receive) => receive.wait_ms = wait_ms,
-            Self::Select(select) => select.wait_ms = wait_ms,
-            Self::ReadEvents { wait_ms: own, .. }
-            | Self::Replicated { wait_ms: own, .. }
-            | Self::AwaitDeliveries { wait_ms: own, .. } => {
-                *own = wait_ms;
-            }
-            Self::Offsets(_)
-            | Self::Sizes(_)
-            | Self::Peek(_)
-            | Self::Queues(_)
-            | Self::Positions(_)
-            | Self::Attach(_)
-            | Self::FeedPauses(_)
-            | Self::Redrives(_)
-            | Self::PurgeRefused { .. }
-            | Self::SkipDamaged { .. }
-            | Self::Group { .. }
-            | Self::Transaction(_)
-            | Self::AppendEvents(_)
-            | Self::EventVisibility(_)
-            | Self::Lookup(_)
-            | Self::Tracking(_)
-            | Self::GatewayHeartbeat { .. }
-            | Self::Consumer(_) => {}
-        }
-    }
-
-    /// Whether the request is not idempotent, and must be served at most once.
-    pub(crate) fn is_at_most_once(&self) -> bool {
-        matches!(
-            self,
-            Self::Receive(_)
-                | Self::Group { once: true, .. }
-                | Self::AppendEvents(_)
-                | Self::SkipDamaged { .. }
-        )
-    }
+    /// The progress of copying a moving partition to the shard.
+    #[n(24)]
+    CopiedBytes(#[n(0)] u64),
 }
 
 /// One part of [`Response::Queues`].
@@ -403,6 +330,8 @@ pub enum Response {
     /// The result of [`Request::Replicated`]: whether enough replicas have the entries.
     #[n(40)]
     Replicated(#[n(0)] bool),
+    #[n(24)]
+    CopiedBytes(#[n(0)] Option<u64>),
 }
 
 /// One partition's part of [`Response::Fetched`].

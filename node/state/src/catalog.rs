@@ -20,6 +20,7 @@ mod encryption;
 mod exchange;
 pub mod host;
 pub mod kafka;
+mod moves;
 mod node;
 mod parameter;
 mod placement;
@@ -52,6 +53,7 @@ pub use self::exchange::{
     Argument, BUILT_IN_EXCHANGES, Binding, BindingId, Destination, EXCHANGE_NAME_BYTES_MAX,
     Exchange, ExchangeKind, Labels, Route,
 };
+pub use self::moves::{MoveCommand, MoveOutcome, PARTITION_MOVES_MAX, PartitionMove};
 pub use self::node::{
     DiskId, ENTRIES_MAX, KAFKA_LISTENER, KURRENT_LISTENER, Node, NodeSpec, TEXT_BYTES_MAX,
 };

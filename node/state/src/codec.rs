@@ -281,3 +281,38 @@ pub mod shared {
         Some(None)
     }
 }
+
+/// CBOR encoding for a map by partition id that is omitted while it is empty.
+pub mod by_partition {
+    use std::collections::BTreeMap;
+
+    use kontiki_storage::id::PartitionId;
+
+    pub use super::unset::nil;
+    use super::{Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Write};
+
+    /// Writes the map with plain integers as keys.
+    pub fn encode<Ctx, T: Encode<Ctx>, W: Write>(
+        map: &BTreeMap<PartitionId, T>,
+        e: &mut Encoder<W>,
+        ctx: &mut Ctx,
+    ) -> Result<(), EncodeError<W::Error>> {
+        e.map(map.len() as u64)?;
+        map.iter().try_for_each(|(id, value)| e.u64(id.0)?.encode_with(value, ctx)?.ok())
+    }
+
+    /// Reads what `encode` wrote.
+    pub fn decode<'b, Ctx, T: Decode<'b, Ctx>>(
+        d: &mut Decoder<'b>,
+        ctx: &mut Ctx,
+    ) -> Result<BTreeMap<PartitionId, T>, DecodeError> {
+        let map: Option<BTreeMap<u64, T>> = d.decode_with(ctx)?;
+        Ok(map.into_iter().flatten().map(|(id, value)| (PartitionId(id), value)).collect())
+    }
+
+    /// Whether the field is omitted.
+    #[must_use]
+    pub fn is_nil<T>(map: &BTreeMap<PartitionId, T>) -> bool {
+        map.is_empty()
+    }
+}

@@ -36,6 +36,11 @@ pub enum Effect {
         /// The deleted partition.
         partition: PartitionId,
     },
+    /// A move has frozen or opened the partition on this shard.
+    PartitionMoved {
+        /// The moving partition.
+        partition: PartitionId,
+    },
     /// Messages of a queue were added, removed, or changed state.
     QueueChanged {
         /// The queue.

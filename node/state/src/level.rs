@@ -183,6 +183,8 @@ impl FeatureLevel {
     pub const DELIVERY_PRIORITY: Self = Self(9);
     /// The feature level that introduces the autopilot, and stores the reasons for replica moves.
     pub const AUTOPILOT: Self = Self(9);
+    /// The feature level from which partitions can move between shards.
+    pub const PARTITION_MOVES: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

@@ -70,6 +70,12 @@ pub enum Mutant {
     QueueDeleteDropsOutbox,
     /// A restored cluster reissues the receipts and producer ids of the old one.
     RestoreReusesIds,
+    /// A move omits the rows that changed just before the seal, and does not verify its copy.
+    MoveSkipsLastPass,
+    /// A move seals a partition that unfinished transactions name.
+    MoveIgnoresTransactions,
+    /// The appends that a move has refused are repeated without regard to their order.
+    MoveReordersWrites,
     /// A compaction sweep occasionally also removes the newest record of a key.
     CompactionDropsLatest,
     /// A compaction sweep removes a tombstone but keeps the older values of its key.

@@ -59,6 +59,7 @@ mod gaps;
 mod history;
 mod hooks;
 mod lease;
+mod load;
 mod machine;
 mod message;
 mod pages;

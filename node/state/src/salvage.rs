@@ -17,6 +17,7 @@ use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
 
 use crate::partition::erasure::{Deletions, partly_settled};
 use crate::partition::events::read::EventIndex;
+use crate::partition::moves::Stage;
 use crate::partition::read::{self, Batch};
 use crate::partition::transaction::{STAGED, marker};
 use crate::partition::{CompactionState, PartitionState, Phase, ProducerEpoch, decode_batch};
@@ -105,7 +106,12 @@ pub fn fill(
     lost_before_ms: i64,
 ) -> Result<(), Error> {
     let mut partitions = affected(engine, space, gaps, now_ms)?.into_iter();
-    partitions.try_for_each(|partition| Partition { lost_before_ms, ..partition }.fill())
+    partitions.try_for_each(|partition| {
+        if partition.state.is_moving() && !partition.state.is_complete_copy() {
+            return partition.fence_copy();
+        }
+        Partition { lost_before_ms, ..partition }.fill()
+    })
 }
 
 /// Returns the partitions whose batch rows overlap with a gap.
@@ -127,7 +133,7 @@ fn affected<'a>(
 }
 
 fn is_readable(state: &PartitionState) -> bool {
-    matches!(state.phase, Phase::Live | Phase::Draining { .. })
+    matches!(state.phase, Phase::Live | Phase::Draining { .. }) || state.is_complete_copy()
 }
 
 /// Returns the number of settled messages among `offsets`; `None` if the queue does not exist.
@@ -215,6 +221,15 @@ impl Partition<'_> {
         self.state.first_base_offset = first.unwrap_or(self.state.log_end_offset);
         (self.state.batches, self.state.bytes) = (batches, bytes);
         self.state.bound_compaction();
+        self.put(key::partition(self.space, self.id), self.state.encode())
+    }
+
+    /// Makes the further steps of a move to this replica fail, because its copy now lacks rows.
+    fn fence_copy(mut self) -> Result<(), Error> {
+        let stage = self.state.moves.as_mut().and_then(|moves| moves.stage.as_mut());
+        if let Some((_, Stage::Incoming(incoming))) = stage {
+            incoming.attempt = u64::MAX;
+        }
         self.put(key::partition(self.space, self.id), self.state.encode())
     }
 

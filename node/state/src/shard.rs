@@ -6,6 +6,7 @@
 
 mod era;
 mod machine;
+mod moves;
 mod restore;
 
 use bytes::Bytes;

@@ -20,7 +20,7 @@ use super::{SPACE_BYTES, Space, state_key};
 use crate::engine::KeyRange;
 use crate::id::{Offset, PartitionId};
 
-const INDEX: u8 = 29;
+pub(super) const INDEX: u8 = 29;
 const STREAM: u8 = 1;
 const EVENT: u8 = 2;
 const EVENT_ID: u8 = 3;

@@ -33,7 +33,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::{KeyRange, Space, state_key};
 use crate::id::{Offset, PartitionId};
 
-const QUEUE: u8 = 32;
+pub(super) const QUEUE: u8 = 32;
 const HELD: u8 = 33;
 const MARK: u8 = 34;
 const DUE: u8 = 35;
@@ -52,8 +52,8 @@ const PARKED: u8 = 47;
 const RENUMBERED: u8 = 48;
 const TRACK: u8 = 49;
 const ALIAS: u8 = 50;
-const REMOVAL: u8 = 51;
-const CONSUMER: u8 = 62;
+pub(super) const REMOVAL: u8 = 51;
+pub(super) const CONSUMER: u8 = 62;
 
 /// Length in bytes of the part that all these keys start with, which ends with the queue's
 /// partition id.

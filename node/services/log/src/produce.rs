@@ -16,14 +16,13 @@ use futures_util::future::join_all;
 use kontiki_records::{Batch, Producer};
 pub use kontiki_records::{Compression, partition_for_key};
 use kontiki_shards::headers::reserved;
+use kontiki_shards::moves::{AppendRequest, PendingAppend};
 use kontiki_shards::options::bounds;
-use kontiki_shards::{
-    Ack, Error, PartitionLocation, ProposalFuture, ProposeOptions, Retries, Routing, Share,
-};
+use kontiki_shards::{Ack, Error, PartitionLocation, ProposeOptions, Retries, Routing, Share};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{self, Append, BatchAppendReply, BatchHeader};
 use kontiki_state::settings::{Settings, TimestampType};
-use kontiki_state::shard::{self, decode_outcome};
+use kontiki_state::shard::{self};
 use tokio::time::Instant;
 
 pub(crate) use self::batcher::Batcher;
@@ -270,7 +269,7 @@ impl Log {
             ProposeOptions { ack, routing, ..ProposeOptions::applied_by(deadline) },
             semantics,
         );
-        let name = name.clone();
+        let (proposed, name) = (proposed.map_err(with_partition)?, name.clone());
         Ok(PartitionWrite::InFlight { proposed, acks, semantics, name, required, _guard: None })
     }
 
@@ -295,7 +294,7 @@ impl Log {
             semantics,
         )?;
         let options = ProposeOptions::applied_by(deadline);
-        let proposed = self.propose_batch(location, &name.topic, batch, options, semantics);
+        let proposed = self.propose_batch(location, &name.topic, batch, options, semantics)?;
         Ok(PartitionWrite::InFlight {
             proposed,
             acks: Acks::Quorum,
@@ -313,26 +312,16 @@ impl Log {
         (header, batch): (BatchHeader, Batch),
         options: ProposeOptions,
         semantics: Semantics,
-    ) -> ProposalFuture {
+    ) -> Result<PendingAppend, Error> {
         let append =
             Append { partition: location.partition, payload: 0, header, leader_term: None };
         let resumes = semantics == Semantics::KafkaResuming
             && self.node.supports(FeatureLevel::RESUMING_PRODUCERS);
-        let command = if resumes {
-            partition::Command::AppendResuming { append, wall_ms: self.node.append_wall_ms() }
-        } else {
-            self.node.append_command(append)
-        };
-        let command = shard::Command::from(command).encode();
         self.count_produced(topic, &header);
         // Batches of idempotent producers are deduplicated, so they are safe to retry.
         let retries = if header.producer.is_some() { Retries::Safe } else { Retries::Unsafe };
-        self.node.router.propose(
-            location.shard,
-            command,
-            vec![batch.into_bytes()],
-            options.with_retries(retries),
-        )
+        let (payload, options) = (batch.into_bytes(), options.with_retries(retries));
+        self.node.append(AppendRequest { append, payload, resumes, shard: location.shard, options })
     }
 }
 
@@ -380,10 +369,11 @@ impl fmt::Display for PartitionName {
 }
 
 /// A produce request's write to one partition: rejected, or still in progress.
+#[allow(clippy::large_enum_variant, reason = "boxing would allocate for each write")]
 enum PartitionWrite {
     Rejected(Error),
     InFlight {
-        proposed: ProposalFuture,
+        proposed: PendingAppend,
         acks: Acks,
         semantics: Semantics,
         name: PartitionName,
@@ -404,17 +394,15 @@ impl PartitionWrite {
             Self::InFlight { proposed, acks: Acks::None, .. } => {
                 // The write continues in the background, and the client never gets its result.
                 tokio::spawn(async move {
-                    if let Ok(Err(error)) = tokio::time::timeout_at(deadline, proposed).await {
+                    if let Err(error) = proposed.outcome().await {
                         tracing::debug!(%error, "unacknowledged write failed");
                     }
                 });
                 Ok(ProduceAck::unknown(Durability::None))
             }
-            Self::InFlight { mut proposed, acks, semantics, name, _guard, .. } => {
-                let result = tokio::time::timeout_at(deadline, &mut proposed).await;
-                let result = result.unwrap_or_else(|_| Err(proposed.timeout_error()));
-                let reply = result.map_err(|error| error.about(&name))?;
-                let outcome = decode_outcome(&reply)?;
+            Self::InFlight { proposed, acks, semantics, name, _guard, .. } => {
+                let outcome = proposed.outcome().await.map_err(|error| error.about(&name))?;
+                let outcome = outcome.ok_or_else(|| Error::internal("an append has no reply"))?;
                 match outcome.map_err(|rejection| semantics.error(rejection).about(&name))? {
                     shard::Reply::Partition(partition::Reply::Appended(_))
                         if acks == Acks::Leader =>

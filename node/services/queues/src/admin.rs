@@ -324,8 +324,7 @@ impl Queues {
             counts.moving > 0 && self.node.supports(FeatureLevel::PURGE_DEAD_LETTERS);
         while has_more {
             let request = call::PurgeRefused(location.partition.0, before.0);
-            let result =
-                self.node.read_shard(location.shard, request, self.node.default_deadline());
+            let result = self.node.read_partition(location, request, self.node.default_deadline());
             let ((removed, more), _) = result.await.map_err(|error| queue_error(name, error))?;
             (all, has_more) = (all + removed, more);
         }
@@ -377,12 +376,27 @@ impl Queues {
         queue: PartitionId,
         shard: ShardId,
     ) -> Result<QueueCounts, Error> {
-        let request = call::Queues(vec![queue.0]);
-        let result = self.node.read_shard(shard, request, self.node.default_deadline()).await;
-        let (mut parts, _) = result.map_err(|error| queue_error(name, error))?;
-        let part = parts.pop().ok_or_else(|| Error::internal("empty queue counts response"))?;
-        let counts: Result<QueueCounts, Error> = part.into();
+        let counts = self.follow_counts(queue, shard, self.node.default_deadline()).await;
         counts.map_err(|error| queue_error(name, error))
+    }
+
+    /// Reads a queue's counts from its current shard, and waits for the end of a move's pause.
+    pub(crate) async fn follow_counts(
+        &self,
+        queue: PartitionId,
+        shard: ShardId,
+        deadline: tokio::time::Instant,
+    ) -> Result<QueueCounts, Error> {
+        loop {
+            let (shard, request) = (self.node.shard_of(queue, shard), call::Queues(vec![queue.0]));
+            let (mut parts, _) = self.node.read_shard(shard, request, deadline).await?;
+            let part = parts.pop().ok_or_else(|| Error::internal("empty queue counts response"))?;
+            let counts: Result<QueueCounts, Error> = part.into();
+            if !counts.as_ref().is_err_and(Error::is_moved) || !self.node.await_move(deadline).await
+            {
+                return counts;
+            }
+        }
     }
 }
 

@@ -108,7 +108,7 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             else {
                 continue;
             };
-            let Some(shard) = shards.get(&known.shard) else { continue };
+            let Some(shard) = shards.get(&known.shard()) else { continue };
             if let Some(unused) = sweep(queues, shard, queue, &known) {
                 expired.push(unused);
             } else if labelling.len() < LABELS_PER_ROUND && lacks_label(queues, queue, &known) {

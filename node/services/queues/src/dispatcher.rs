@@ -17,7 +17,7 @@ mod rotation;
 mod sweep;
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,6 +68,15 @@ impl Queues {
         waiter: ReceiveWaiter,
     ) -> Result<(), Error> {
         let mut dispatchers = self.dispatchers.0.lock().expect("nothing panics under this lock");
+        if dispatchers.get(&queue).is_none_or(|known| known.shard != replica.id()) {
+            // This node may lead both shards of a move. The task of the other one then ends.
+            let (view, space) = replica.view();
+            if partitions::partition(view.as_ref(), space, queue)?.is_some_and(|it| it.is_moving())
+            {
+                return Err(Error::moved());
+            }
+            dispatchers.remove(&queue);
+        }
         let dispatcher =
             dispatchers.entry(queue).or_insert_with(|| self.spawn_dispatcher(replica, queue));
         match dispatcher.waiters.try_send(waiter) {
@@ -119,7 +128,7 @@ impl Queues {
             opened: Instant::now(),
         };
         tokio::spawn(dispatcher.run());
-        DispatcherHandle { waiters: sender, pace }
+        DispatcherHandle { waiters: sender, pace, shard: replica.id() }
     }
 }
 
@@ -226,6 +235,10 @@ impl Dispatcher {
                         self.admit(waiter);
                     }
                 }
+                Err(error) if error.is_moved() => {
+                    self.close();
+                    return self.fail_all(&error);
+                }
                 Err(error) => self.fail_all(&error),
             }
         }
@@ -272,11 +285,17 @@ impl Dispatcher {
                     // Hold the lock until this task is unregistered. Senders need it too, so no
                     // receive request can slip in after this check.
                     if self.waiters.is_empty() {
-                        dispatchers.remove(&self.queue);
+                        self.unregister(&mut dispatchers);
                         return false;
                     }
                 }
             }
+        }
+    }
+
+    fn unregister(&self, dispatchers: &mut HashMap<PartitionId, DispatcherHandle>) {
+        if dispatchers.get(&self.queue).is_some_and(|it| Arc::ptr_eq(&it.pace, &self.pace)) {
+            dispatchers.remove(&self.queue);
         }
     }
 
@@ -285,7 +304,7 @@ impl Dispatcher {
     fn close(&mut self) {
         let mut dispatchers =
             self.queues.dispatchers.0.lock().expect("nothing panics under this lock");
-        dispatchers.remove(&self.queue);
+        self.unregister(&mut dispatchers);
         drop(dispatchers);
         self.waiters.close();
         while let Ok(waiter) = self.waiters.try_recv() {
@@ -386,6 +405,7 @@ impl Dispatcher {
         let (view, space) = self.replica.view();
         let partition = partitions::partition(view.as_ref(), space, self.queue)?;
         match partition {
+            Some(state) if state.is_moving() => Err(Error::moved()),
             Some(state) if !state.kind.is_queue() => {
                 Err(kontiki_state::Rejection::NotAQueue(self.queue).into())
             }

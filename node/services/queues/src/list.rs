@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
-use kontiki_shards::wire::{QueueCounts, QueuePart, call};
+use kontiki_shards::wire::{QueueCounts, call};
 use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::{FeatureLevel, PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -122,21 +122,22 @@ impl Queues {
         }
         let deadline = (Instant::now() + COUNTS_TIMEOUT).min(self.node.default_deadline());
         let requests = parts.into_iter().map(|(shard, queues)| async move {
-            match self.node.read_shard(shard, call::Queues(queues.clone()), deadline).await {
-                Ok((parts, _)) => queues.into_iter().zip(parts).collect(),
-                Err(error) => {
-                    tracing::debug!(%shard, %error, "failed to get queue counts");
-                    Vec::new()
+            let response =
+                self.node.read_shard(shard, call::Queues(queues.clone()), deadline).await;
+            let failed =
+                |error: &Error| tracing::debug!(%shard, %error, "failed to get queue counts");
+            let (parts, _) = response.inspect_err(failed).unwrap_or_default();
+            let mut known = Vec::with_capacity(parts.len());
+            for (queue, part) in queues.into_iter().map(PartitionId).zip(parts) {
+                let mut counts: Result<QueueCounts, Error> = part.into();
+                if counts.as_ref().is_err_and(Error::is_moved) {
+                    counts = Box::pin(self.follow_counts(queue, shard, deadline)).await;
                 }
+                known.extend(counts.ok().map(|counts| (queue, counts)));
             }
+            known
         });
-        let results: Vec<Vec<(u64, QueuePart)>> =
-            iter(requests).buffer_unordered(REQUESTS_MAX).collect().await;
-        let known = results.into_iter().flatten().filter_map(|(queue, part)| match part {
-            QueuePart::Done(counts) => Some((PartitionId(queue), counts)),
-            QueuePart::Failed(_) => None,
-        });
-        known.collect()
+        iter(requests).buffer_unordered(REQUESTS_MAX).concat().await.into_iter().collect()
     }
 }
 

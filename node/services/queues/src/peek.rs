@@ -69,7 +69,15 @@ impl Queues {
             return Err(Error::invalid("max_messages", max, &format!("1 to {MESSAGES_MAX}")));
         }
         let (location, _) = self.queue(queue)?;
-        let peeked = self.peek_at(location.shard, location.partition, from, max).await;
+        let deadline = self.node.default_deadline();
+        let peeked = loop {
+            let shard = self.node.shard_of(location.partition, location.shard);
+            let peeked = self.peek_at(shard, location.partition, from, max).await;
+            if !peeked.as_ref().is_err_and(Error::is_moved) || !self.node.await_move(deadline).await
+            {
+                break peeked;
+            }
+        };
         peeked.map_err(|error| queue_error(queue, error))
     }
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_records::Header;
 use kontiki_shards::options::bounds;
+use kontiki_shards::wire::PeerRequest as _;
 use kontiki_shards::wire::{self, DeliveredMessage, call};
-use kontiki_shards::{Error, PartitionLocation, Routing};
+use kontiki_shards::{Error, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::Grant;
 use kontiki_storage::id::Offset;
@@ -189,9 +190,9 @@ impl Queues {
         request: wire::Receive,
         deadline: Instant,
     ) -> Result<(Leased, Option<u64>), Error> {
-        let request = call::Receive(request);
-        let (delivered, payloads) =
-            self.node.read(location.shard, request, deadline, Routing::Forward).await?;
+        let request = call::Receive(request).into_message();
+        let (response, payloads) = self.node.read_following(location, request, deadline).await?;
+        let delivered = call::Receive::parse(response)?;
         let grants = delivered.iter().map(grant).collect();
         let guard = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
         let records = records_of(&delivered, &payloads?)?;

@@ -128,7 +128,7 @@ impl Queues {
         let (location, _) = self.queue(queue)?;
         let request = call::Redrives(location.partition.0);
         let result =
-            self.node.read_shard(location.shard, request, self.node.default_deadline()).await;
+            self.node.read_partition(location, request, self.node.default_deadline()).await;
         let (tasks, _) = result.map_err(|error| queue_error(queue, error))?;
         Ok(tasks.into_iter().rev().map(to_task).collect())
     }

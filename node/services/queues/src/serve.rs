@@ -154,8 +154,11 @@ async fn receive(
             return empty_response(reading, until).await;
         }
         let delivered = leased.grants().iter().map(to_delivered).collect();
-        let MessageRecords { messages, payloads, damage, .. } =
-            load(reading, queue, delivered, Some(limit)).await?;
+        let loaded = load(reading, queue, delivered, Some(limit)).await;
+        if !loaded.as_ref().is_ok_and(|it| it.messages.len() == leased.grants().len()) {
+            reading.check_hosted([queue]).await?;
+        }
+        let MessageRecords { messages, payloads, damage, .. } = loaded?;
         if let Some((offsets, error)) = damage.filter(|_| messages.is_empty()) {
             let Some(delay_ms) = postponement_ms(reading, queue, offsets.start, &error) else {
                 return Err(error);
@@ -313,8 +316,9 @@ async fn peek(reading: &ReadContext<'_>, peek: Peek) -> Result<ReadOutput, Error
     let look = |view: &dyn View, space: Space| scan_messages(view, space, queue, peek);
     let (messages, next) = reading.read_confirmed(look).await?;
     let limit = reading.node.options.queues.receive_bytes_max as u64;
-    let MessageRecords { messages, payloads, left, damage } =
-        load(reading, queue, messages, Some(limit)).await?;
+    let loaded = load(reading, queue, messages, Some(limit)).await;
+    reading.check_hosted([queue]).await?;
+    let MessageRecords { messages, payloads, left, damage } = loaded?;
     if let Some((_, error)) = damage.filter(|_| messages.is_empty()) {
         return Err(error);
     }
@@ -375,6 +379,7 @@ async fn redrives(reading: &ReadContext<'_>, queue: PartitionId) -> Result<ReadO
     let look =
         |view: &dyn View, space: Space| crate::redrive_wait::tasks(view, space, queue, &damaged);
     let tasks = reading.read_confirmed(look).await?;
+    reading.check_hosted([queue]).await?;
     Ok(Response::Redrives(tasks).into())
 }
 
@@ -390,6 +395,9 @@ async fn counts(
             .collect::<StorageResult<Vec<_>>>()
     };
     let found = reading.read_confirmed(look).await?;
+    // A move may have removed a queue's rows since.
+    let has_vanished = states.iter().zip(&found).any(|(state, it)| state.is_ok() && it.is_none());
+    let states = if has_vanished { reading.states(ids).await? } else { states };
     let (shard, time_ms) = (reading.replica.id(), reading.replica.time_ms());
     let parts = states.into_iter().zip(found).zip(ids).map(|((state, counts), id)| {
         let counts = state.and_then(|_| counts.ok_or_else(deleted_error));

@@ -39,10 +39,10 @@ pub struct Queues {
     pub(crate) dispatchers: Dispatchers,
     pub(crate) sends: PendingCalls<SendCall>,
     pub(crate) writer: Writer,
-    pub(crate) parked: ParkedAccess,
+    pub(crate) parked: Arc<ParkedAccess>,
     pub(crate) settlements: PendingCalls<SettleCall>,
     pub(crate) callers: Callers,
-    pub(crate) consumers: Consumers,
+    pub(crate) consumers: Arc<Consumers>,
     pub(crate) index: Arc<ConsumerIndex>,
     pub(crate) attachments: Attachments,
     pub(crate) metrics: Metrics,
@@ -59,19 +59,23 @@ pub struct Events {
     prepared: Arc<PreparedLeases>,
     trends: Arc<Trends>,
     index: Arc<ConsumerIndex>,
+    consumers: Arc<Consumers>,
+    parked: Arc<ParkedAccess>,
 }
 
 impl Events {
     /// Creates the event handler. `seed` seeds the hash tables and must be unpredictable.
     #[must_use]
     pub fn new(seed: u64) -> Arc<Self> {
-        let (timers, prepared, trends, index) = Default::default();
+        let (timers, prepared, trends, index, consumers, parked) = Default::default();
         Arc::new(Self {
             exchanges: Arc::new(CompiledRoutes::new(seed)),
             timers,
             prepared,
             trends,
             index,
+            consumers,
+            parked,
         })
     }
 }
@@ -114,6 +118,12 @@ impl QueueEvents for Events {
         self.timers.update(shard, ids.into_iter().map(due));
     }
 
+    fn queue_moved(&self, shard: ShardId, queue: PartitionId) {
+        // The queue may return within one term, after other shards have served it.
+        self.consumers.reset(shard, queue);
+        self.parked.changed().insert(queue);
+    }
+
     fn submitted(&self, replica: &Shard, brings: ConsumerWakeup) {
         self.prepared.submit_after(replica, brings);
     }
@@ -130,10 +140,10 @@ impl Queues {
             dispatchers: Dispatchers::default(),
             sends: PendingCalls::default(),
             writer: Writer::new(node.random()),
-            parked: ParkedAccess::default(),
+            parked: Arc::clone(&events.parked),
             settlements: PendingCalls::default(),
             callers: Callers::new(node.options.requests.waiting_max),
-            consumers: Consumers::default(),
+            consumers: Arc::clone(&events.consumers),
             index: Arc::clone(&events.index),
             attachments: Attachments::new(node.random()),
             metrics: Metrics::default(),

@@ -164,13 +164,16 @@ impl TransferState {
     async fn find_parked(&mut self, queues: &Arc<Queues>, shard: &Shard) {
         let term = Some(shard.role().term);
         let changed = |queue: &PartitionId| {
-            self.known.get(queue).is_none_or(|known| known.term != term)
+            self.known
+                .get(queue)
+                .is_none_or(|known| (known.shard, known.term) != (shard.id(), term))
                 && !self.damaged.contains_key(queue)
         };
         for queue in queues.timers.parked(shard.id(), QUEUES_PER_SCAN, changed) {
             let (view, space) = shard.view();
             let known = ParkedSource { shard: shard.id(), term: None, targets: 0 };
             let known = self.known.entry(queue).or_insert(known);
+            known.shard = shard.id();
             let mut after = None;
             loop {
                 let limit = TARGETS_PER_PAGE;

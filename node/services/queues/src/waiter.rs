@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use kontiki_shards::Error;
 use kontiki_state::queue::Acquire;
-use kontiki_storage::id::PartitionId;
+use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -63,6 +63,8 @@ pub(crate) struct Turn {
 /// The channel to the task that serves a queue's receive requests, and that task's progress.
 #[derive(Debug)]
 pub(crate) struct DispatcherHandle {
+    /// The shard on which the task serves the queue.
+    pub(crate) shard: ShardId,
     pub(crate) waiters: mpsc::Sender<ReceiveWaiter>,
     pub(crate) pace: Arc<Pace>,
 }

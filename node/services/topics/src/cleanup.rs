@@ -87,6 +87,7 @@ pub(crate) async fn run(node: &Arc<Node>) {
         node.for_each_led_shard(|shard| async move {
             remove_origins(node, &shard, false, earlier).await;
             remove_origins(node, &shard, true, earlier).await;
+            crate::moves::leader::remove_markers(node, &shard).await;
         })
         .await;
     }

@@ -39,13 +39,13 @@ impl Topics {
                 Some(queue) => queue_settings::show_all(&topic.settings(), queue),
                 None => settings::show(&topic.settings()),
             };
-            (topic.topic, settings, topic.queue.is_some(), topic.partitions.clone())
+            (topic.clone(), settings)
         };
-        let (id, settings, is_queue, placements) =
-            node.with_current_topic(topic, deadline, inspect).await?;
-        let known = self.all_sizes(&placements, deadline).await;
-        let infos = self.shard_infos().partitions(&placements);
-        let partitions = infos.into_iter().zip(&placements);
+        let (topic, settings) = node.with_current_topic(topic, deadline, inspect).await?;
+        let (id, is_queue, placements) = (topic.topic, topic.queue.is_some(), &topic.partitions);
+        let known = self.all_sizes(placements, deadline).await;
+        let infos = self.shard_infos().partitions(&topic);
+        let partitions = infos.into_iter().zip(placements);
         let partitions = partitions
             .map(|(info, at)| PartitionDescription {
                 info,

@@ -10,6 +10,7 @@
 //! * `drain`: deleted queues that are still moving messages to other queues
 //! * `entity`: rewords errors to say "topic" or "queue"
 //! * `cleanup`: removes the last rows that refer to deleted partitions
+//! * [`moves`]: moves partitions between shards
 //! * `refused`: delays the automatic creation of topics whose settings were refused
 //! * `sizes`: offsets and sizes of partitions
 //! * `reconcile`: makes partitions match the catalog; `retention`: deletes old records
@@ -27,6 +28,7 @@ mod entity;
 mod error_classes;
 mod list;
 pub mod metadata;
+pub mod moves;
 pub mod queue_settings;
 mod reconcile;
 mod refused;
@@ -61,6 +63,7 @@ pub struct Topics {
     node: Arc<Node>,
     retained_batches: Counter,
     drains: drain::Drains,
+    move_metrics: moves::leader::Metrics,
 }
 
 /// A request to create a topic or queue.
@@ -136,6 +139,7 @@ impl Topics {
             node: Arc::clone(node),
             retained_batches: Counter::default(),
             drains: drain::Drains::default(),
+            move_metrics: moves::leader::Metrics::default(),
         }
     }
 
@@ -149,6 +153,9 @@ impl Topics {
             Box::pin(retention::run(&it.node, &it.retained_batches))
         });
         tasks.spawn_with("origin cleanup", self, |it| Box::pin(cleanup::run(&it.node)));
+        tasks.spawn_with("partition moves", self, |it| {
+            Box::pin(moves::leader::run(&it.node, &it.move_metrics))
+        });
     }
 
     /// Serves a request for the offsets and sizes of partitions that this node leads.
@@ -159,9 +166,9 @@ impl Topics {
         sizes::serve(reading, partitions).await
     }
 
-    /// Registers two counters: batches deleted by retention, and outgoing messages that deleted
-    /// queues had to discard.
+    /// Registers the counters of retention, of messages that deleted queues discard, and of moves.
     pub fn register(&self, broker: &mut Registry) {
+        self.move_metrics.register(broker);
         let help = "Record batches deleted by retention in the shards that this node leads";
         broker.register("retained_batches", help, self.retained_batches.clone());
         let help =

@@ -95,13 +95,15 @@ struct ShardInfo {
 
 impl ShardInfos {
     /// Returns the metadata of a topic's partitions, in order.
-    pub(crate) fn partitions(&self, placements: &[PartitionPlacement]) -> Vec<PartitionInfo> {
+    pub(crate) fn partitions(&self, topic: &Topic) -> Vec<PartitionInfo> {
         let one = |(partition, at): (u32, &PartitionPlacement)| {
             let ShardInfo { leader, term, replicas } =
                 self.0.get(&at.shard).cloned().unwrap_or_default();
-            PartitionInfo { partition, shard: at.shard.0, leader, leader_epoch: term, replicas }
+            // 0 stands for an unknown epoch.
+            let leader_epoch = if term == 0 { 0 } else { term + topic.epoch_base(at.partition) };
+            PartitionInfo { partition, shard: at.shard.0, leader, leader_epoch, replicas }
         };
-        (0..).zip(placements).map(one).collect()
+        (0..).zip(&topic.partitions).map(one).collect()
     }
 }
 
@@ -129,7 +131,7 @@ fn nodes_of(voters: &[ReplicaId]) -> Vec<u32> {
 }
 
 fn topic_info(topic: &Topic, shards: &ShardInfos) -> TopicInfo {
-    let partitions = shards.partitions(&topic.partitions);
+    let partitions = shards.partitions(topic);
     TopicInfo {
         topic: topic.name.clone(),
         outcome: Ok((topic.topic.0, partitions)),

@@ -275,6 +275,7 @@ async fn create_or_update(
     };
     let partition = item.partition;
     let command = match found {
+        Some(state) if state.is_moving() => return Ok(false),
         Some(state) if !state.is_live() => {
             tracing::warn!(%partition, "partition is deleted, but its topic is still active");
             return Ok(true);

@@ -14,11 +14,30 @@ use crate::{PartitionSize, Topics};
 
 impl Topics {
     /// Reads the offset range and size of partitions of one shard. Returns one result per
-    /// partition.
+    /// partition, which it follows if it moves.
     ///
     /// # Errors
     /// The shard's leader is unavailable.
     pub async fn read_sizes(
+        &self,
+        shard: ShardId,
+        partitions: &[PartitionId],
+        deadline: Instant,
+    ) -> Result<Vec<Result<Size, Error>>, Error> {
+        let mut sizes = self.request_sizes(shard, partitions, deadline).await?;
+        for (size, partition) in sizes.iter_mut().zip(partitions) {
+            while size.as_ref().is_err_and(Error::is_moved) && self.node.await_move(deadline).await
+            {
+                let shard = self.node.shard_of(*partition, shard);
+                let again =
+                    self.request_sizes(shard, std::slice::from_ref(partition), deadline).await;
+                *size = again.and_then(|mut sizes| sizes.remove(0));
+            }
+        }
+        Ok(sizes)
+    }
+
+    async fn request_sizes(
         &self,
         shard: ShardId,
         partitions: &[PartitionId],

@@ -23,6 +23,8 @@ use crate::machine::{Machines, QueueEvents};
 struct RecordedExchanges(Mutex<Vec<String>>);
 
 impl QueueEvents for RecordedExchanges {
+    fn queue_moved(&self, _: ShardId, _: kontiki_storage::id::PartitionId) {}
+
     fn routes_loaded(&self, routes: &Routes) {
         let names = routes.exchanges().map(|exchange| exchange.name.clone());
         *self.0.lock().unwrap() = names.collect();
@@ -141,8 +143,12 @@ fn the_previous_state_is_served_while_a_replica_is_rebuilt() {
     let catalog = CatalogCopy::new(engine.as_ref()).unwrap();
     let recorded = Arc::new(RecordedExchanges::default());
     let queues: Arc<dyn QueueEvents> = recorded.clone();
-    let machines =
-        Machines { catalog: Arc::clone(&catalog), hub: Arc::new(ChangeHub::default()), queues };
+    let machines = Machines {
+        trackers: Arc::default(),
+        catalog: Arc::clone(&catalog),
+        hub: Arc::new(ChangeHub::default()),
+        queues,
+    };
     let exchanges = || {
         let known = catalog.read(|catalog| catalog.routes().exchanges_count());
         (known, recorded.0.lock().unwrap().clone())
@@ -190,8 +196,13 @@ fn an_unknown_feature_level_stops_a_replica_by_log_and_by_snapshot() {
         let engine: Arc<dyn Engine> = MemoryEngine::open(&Disk::new());
         let catalog = CatalogCopy::new(engine.as_ref()).unwrap();
         let queues = Arc::new(RecordedExchanges::default());
-        let mut machine =
-            Machines { catalog, hub: Arc::new(ChangeHub::default()), queues }.create(id);
+        let mut machine = Machines {
+            trackers: Arc::default(),
+            catalog,
+            hub: Arc::new(ChangeHub::default()),
+            queues,
+        }
+        .create(id);
         let space = Space { shard: id, generation: 1 };
         machine.reload(engine.as_ref(), space).unwrap();
         let stamp = Stamp { index: LogIndex(1), term: 1, time_ms: 1 };

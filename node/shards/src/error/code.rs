@@ -239,6 +239,10 @@ impl Code {
     pub const SHARD_NODES_UNREACHABLE: Self = Self(1331);
     /// Added shards do not serve yet.
     pub const SHARDS_STARTING: Self = Self(1332);
+    /// The partition is moving to another shard.
+    pub const PARTITION_MOVED: Self = Self(113);
+    /// A move of a partition cannot begin or continue.
+    pub const MOVE_CONFLICT: Self = Self(245);
     /// An internal error, which indicates a bug.
     pub const INTERNAL: Self = Self(1060);
 }

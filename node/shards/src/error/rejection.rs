@@ -96,6 +96,7 @@ fn kind(rejection: &Rejection) -> Kind {
         | Rejection::TransferOverlaps(_)
         | Rejection::RedriveUnfinished(_)
         | Rejection::NotRestorable(_)
+        | Rejection::MoveConflict(_)
         | Rejection::ShardNotInitialized { .. } => Kind::Conflict,
         Rejection::NodesLimit { .. }
         | Rejection::QueueFull(_)
@@ -104,7 +105,10 @@ fn kind(rejection: &Rejection) -> Kind {
         | Rejection::PartitionsLimit { .. }
         | Rejection::ProducerIdsExhausted { .. }
         | Rejection::SubscriptionsLimit(_) => Kind::Throttled,
-        Rejection::NotBootstrapped | Rejection::Restoring(_) => Kind::Unavailable,
+        Rejection::NotBootstrapped
+        | Rejection::Restoring(_)
+        | Rejection::PartitionMoved { .. }
+        | Rejection::MoveNotReady(_) => Kind::Unavailable,
         Rejection::UnsupportedCommand { .. }
         | Rejection::WrongShard { .. }
         | Rejection::PartitionExists { .. } => Kind::Internal,

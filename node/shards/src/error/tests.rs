@@ -100,6 +100,9 @@ fn others() -> Vec<(Kind, Rejection)> {
         ),
         (Kind::Throttled, Rejection::ProducerIdsExhausted { requested: 1, remaining: 0 }),
         (Kind::Unavailable, Rejection::NotBootstrapped),
+        (Kind::Unavailable, Rejection::PartitionMoved { partition: P }),
+        (Kind::Unavailable, Rejection::MoveNotReady(S)),
+        (Kind::Conflict, Rejection::MoveConflict("unfinished".to_owned())),
         (Kind::Internal, Rejection::UnsupportedCommand { version: 9, supported: 1, bytes: 3 }),
         (Kind::Internal, Rejection::WrongShard { shard: S }),
         (Kind::Internal, Rejection::PartitionExists { partition: P, topic: T, requested: T }),
@@ -134,7 +137,7 @@ fn every_rejection_keeps_its_code_and_message_and_has_a_kind() {
         assert_eq!((error.leader, error.retry_after_ms), (None, 0));
         assert!(codes.insert(rejection.code()), "{rejection:?} is in the tables twice");
     }
-    assert_eq!(codes.len(), 44, "a rejection is missing from the tables");
+    assert_eq!(codes.len(), 47, "a rejection is missing from the tables");
 }
 
 #[test]

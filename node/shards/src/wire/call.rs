@@ -63,6 +63,8 @@ peer_requests! {
         Request::Offsets(queries), Response::Offsets(parts) => parts;
     pub Sizes(partitions: Vec<u64>) -> Vec<super::SizePart> =
         Request::Sizes(partitions), Response::Sizes(parts) => parts;
+    pub CopiedBytes(partition: u64) -> Option<u64> =
+        Request::CopiedBytes(partition), Response::CopiedBytes(bytes) => bytes;
     pub Select(select: super::Select) -> Vec<super::SelectedPart> =
         Request::Select(select), Response::Selected(parts) => parts;
     pub Positions(query: super::Positions) -> Vec<Option<u64>> =

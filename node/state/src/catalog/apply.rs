@@ -13,6 +13,7 @@ mod feature_level;
 mod init_cluster;
 mod join_node;
 mod kafka;
+mod moves;
 mod node_state;
 mod parameter;
 mod place_shard;
@@ -116,6 +117,7 @@ impl Catalog {
             Command::CommitPlacement { shard, version, voters } => {
                 place_shard::commit(self, *shard, *version, voters, batch)
             }
+            Command::Move(command) => moves::apply(self, stamp, command, batch),
             Command::SetAutopilot(mode) => autopilot::apply(self, *mode, batch),
             Command::AddShards { total, unavailable } => {
                 add_shards::apply(self, *total, unavailable.as_deref(), batch)

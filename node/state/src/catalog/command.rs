@@ -331,6 +331,10 @@ pub enum Command {
     /// Sets the autopilot's mode. Requires feature level [`AUTOPILOT`](FeatureLevel::AUTOPILOT).
     #[n(71)]
     SetAutopilot(#[n(0)] AutopilotMode),
+    /// A step of moving a partition. Requires feature level
+    /// [`PARTITION_MOVES`](FeatureLevel::PARTITION_MOVES).
+    #[n(72)]
+    Move(#[n(0)] super::MoveCommand),
 }
 
 /// See [`Command::CreateUser`].

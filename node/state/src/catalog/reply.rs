@@ -148,6 +148,9 @@ pub enum Reply {
     /// The version of the subject that has the schema.
     #[n(23)]
     SchemaRegistered(#[n(0)] Version),
+    /// The last move of a partition.
+    #[n(24)]
+    Move(#[n(0)] Box<super::PartitionMove>),
 }
 
 /// A replica that lost its data.

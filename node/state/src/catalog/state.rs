@@ -95,6 +95,8 @@ pub struct Catalog {
     partitions: BTreeMap<PartitionId, PartitionRef>,
     /// Number of partitions per shard; no entry if zero.
     hosted: BTreeMap<ShardId, u32>,
+    /// The partitions with an unfinished move.
+    pub(super) moving: BTreeSet<PartitionId>,
     /// The exchanges and bindings. Boxed to keep this struct small.
     pub(super) routes: Box<Routes>,
     /// Users, roles and rules. In an `Arc`, because the authorization code shares them.
@@ -131,6 +133,7 @@ impl Catalog {
             topic_changes: Box::default(),
             partitions: BTreeMap::new(),
             hosted: BTreeMap::new(),
+            moving: BTreeSet::new(),
             routes: Box::default(),
             access: Arc::default(),
             parameters: Box::default(),
@@ -396,6 +399,8 @@ impl Catalog {
             assert!(previous.is_none(), "partition {partition} belongs to two topics");
             *self.hosted.entry(*shard).or_insert(0) += 1;
         }
+        let unfinished = topic.moves.iter().filter(|(_, last)| !last.is_finished());
+        self.moving.extend(unfinished.map(|(partition, _)| partition));
         let previous = self.topics.insert(topic.topic, topic);
         assert!(previous.is_none(), "duplicate topic id");
     }
@@ -421,6 +426,7 @@ impl Catalog {
             self.deleted_queues -= 1;
         }
         for PartitionPlacement { partition, shard } in &topic.partitions {
+            self.moving.remove(partition);
             let previous = self.partitions.remove(partition);
             assert!(previous.is_some(), "partition {partition} was not indexed");
             let hosted =

@@ -1,10 +1,12 @@
 //! Topics: a name, settings, and partitions that are each hosted on one shard.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
 
+use crate::catalog::PartitionMove;
 use crate::era::EraStarts;
 use crate::queue_settings::QueueSettings;
 use crate::settings::{Overrides, Settings};
@@ -75,6 +77,9 @@ pub struct Topic {
     /// for queues in a restored cluster.
     #[cbor(n(9), with = "crate::codec::shared", has_nil)]
     pub eras: Option<Arc<EraStarts>>,
+    /// The last move of each partition that has had one.
+    #[cbor(n(10), with = "crate::codec::by_partition", has_nil)]
+    pub moves: BTreeMap<PartitionId, PartitionMove>,
 }
 
 impl Topic {

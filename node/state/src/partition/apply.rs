@@ -9,6 +9,7 @@ mod delete;
 mod erase;
 mod expire;
 mod feature_level;
+mod moves;
 mod position;
 mod settings;
 mod skip;
@@ -16,8 +17,10 @@ mod trim;
 
 use kontiki_storage::{Error, WriteBatch};
 
+use self::moves::Move;
 use super::{AppendSource, Command, Partitions, QueueHooks, Reply};
 use crate::apply::{ApplyError, Context, outcome};
+use crate::partition::Append;
 use crate::partition::{events, lookups};
 use crate::rejection::Rejection;
 
@@ -44,6 +47,20 @@ impl Partitions {
         self.producers.begin(batch);
     }
 
+    fn append(
+        &mut self,
+        queues: &mut dyn QueueHooks,
+        mut context: Context<'_>,
+        append: &Append,
+        source: AppendSource,
+        number: u64,
+    ) -> Result<Reply, ApplyError> {
+        let partition = append.partition;
+        Move { machine: self, queues, context: context.reborrow(), partition, number }
+            .admit_append()?;
+        append::apply(self, context, append, source)
+    }
+
     fn dispatch(
         &mut self,
         queues: &mut dyn QueueHooks,
@@ -51,12 +68,23 @@ impl Partitions {
         command: &Command,
     ) -> Result<Reply, ApplyError> {
         match command {
-            Command::Append(append) => append::apply(self, context, append, AppendSource::Producer),
+            Command::Append(append) => {
+                self.append(queues, context, append, AppendSource::Producer, 0)
+            }
             Command::AppendAt { append, wall_ms } => {
-                append::apply(self, context, append, AppendSource::ProducerAt(*wall_ms))
+                self.append(queues, context, append, AppendSource::ProducerAt(*wall_ms), 0)
             }
             Command::AppendResuming { append, wall_ms } => {
-                append::apply(self, context, append, AppendSource::Resuming(*wall_ms))
+                self.append(queues, context, append, AppendSource::Resuming(*wall_ms), 0)
+            }
+            &Command::AppendMoved { ref append, wall_ms, resumes, moves } => {
+                let plain = wall_ms.map_or(AppendSource::Producer, AppendSource::ProducerAt);
+                let source = if resumes { AppendSource::Resuming(wall_ms) } else { plain };
+                self.append(queues, context, append, source, moves)
+            }
+            &Command::Move { partition, number, ref step } => {
+                Move { machine: self, queues, context: context.reborrow(), partition, number }
+                    .apply(step)
             }
             Command::CreatePartition {
                 partition,
@@ -66,12 +94,8 @@ impl Partitions {
                 queue,
                 level,
             } => {
-                let spec = create::PartitionSpec {
-                    topic: *topic,
-                    settings,
-                    version: *settings_version,
-                    queue,
-                };
+                let (topic, version) = (*topic, *settings_version);
+                let spec = create::PartitionSpec { topic, settings, version, queue };
                 create::apply(self, queues, context, *partition, spec, *level)
             }
             Command::DeletePartition { partition, limit } => {

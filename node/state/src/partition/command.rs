@@ -13,6 +13,7 @@ use crate::level::FeatureLevel;
 use crate::partition::compaction::BatchChange;
 use crate::partition::events::{AppendEvents, CleanEvents};
 use crate::partition::lookups::IndexLookups;
+use crate::partition::moves::Step;
 use crate::queue_settings::QueueSettings;
 use crate::settings::Settings;
 
@@ -245,6 +246,38 @@ pub enum Command {
     /// Requires the feature level [`ERASED_RECORDS`](FeatureLevel::ERASED_RECORDS).
     #[n(21)]
     EraseRecords(#[n(0)] EraseRecords),
+    /// A step of moving a partition to another shard. Requires the feature level
+    /// [`PARTITION_MOVES`](FeatureLevel::PARTITION_MOVES).
+    #[n(22)]
+    Move {
+        /// The moving partition.
+        #[cbor(n(0), with = "crate::codec::id")]
+        partition: PartitionId,
+        /// The [number](crate::catalog::PartitionMove::number) of the move.
+        #[n(1)]
+        number: u64,
+        /// The step.
+        #[n(2)]
+        step: Step,
+    },
+    /// Appends a batch to a partition that has had a move. The other commands for appends stand for
+    /// zero `moves`.
+    #[n(23)]
+    AppendMoved {
+        /// The batch to append.
+        #[n(0)]
+        append: Append,
+        /// The wall-clock time, as in [`Command::AppendAt`].
+        #[n(1)]
+        wall_ms: Option<i64>,
+        /// Whether to accept sequences as [`Command::AppendResuming`] does.
+        #[n(2)]
+        resumes: bool,
+        /// The number of the last decided move in the catalog that names this shard. The append is
+        /// refused if the shard knows of a later one.
+        #[n(3)]
+        moves: u64,
+    },
 }
 
 /// The arguments of [`Command::EraseRecords`].

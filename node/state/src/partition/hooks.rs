@@ -6,6 +6,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::{Error, View, WriteBatch};
 
 use crate::apply::Context;
+use crate::effect::Effect;
 use crate::level::FeatureLevel;
 use crate::partition::Partitions;
 use crate::partition::read::Batch;
@@ -55,6 +56,15 @@ pub trait QueueHooks {
         id: PartitionId,
         end: Offset,
     ) -> Result<bool, Error>;
+
+    /// Forgets a queue that a move has frozen. Its rows stay.
+    fn unload(&mut self, queue: PartitionId, effects: &mut Vec<Effect>);
+
+    /// Loads a partition that a move has opened, if it is a queue.
+    fn load_moved(&mut self, context: Context<'_>, queue: PartitionId) -> Result<(), Error>;
+
+    /// Checks that a row can be decoded, if it belongs to a queue.
+    fn check_row(&self, row_key: &[u8], value: &[u8]) -> Result<(), Error>;
 
     /// Returns a batch's settled messages as ascending ranges of offset deltas.
     fn settled(

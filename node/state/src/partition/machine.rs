@@ -32,7 +32,15 @@ pub(super) fn live(
     partition: PartitionId,
 ) -> Result<&PartitionState, Rejection> {
     let found = rows.get(&partition).map(AsRef::as_ref);
-    found.filter(|state| state.is_live()).ok_or(Rejection::UnknownPartition { partition })
+    found.filter(|state| state.is_live()).ok_or_else(|| absent(found, partition))
+}
+
+/// Returns the rejection for a partition that is not live.
+fn absent(state: Option<&PartitionState>, partition: PartitionId) -> Rejection {
+    if state.is_some_and(PartitionState::is_moving) {
+        return Rejection::PartitionMoved { partition };
+    }
+    Rejection::UnknownPartition { partition }
 }
 
 /// The partitions of one shard.
@@ -68,7 +76,8 @@ impl Partitions {
                 rows.insert(id, Box::new(PartitionState::decode(space.shard, value)?));
             }
         }
-        let producers = Producers::load(view, space)?;
+        let is_moving = |id| rows.get(&id).is_some_and(|state| state.is_moving());
+        let producers = Producers::load(view, space, &is_moving)?;
         let level = read::level(view, space)?;
         let floor = read::floor(view, space)?;
         Ok(Self { space, rows, producers, level, floor })
@@ -139,7 +148,7 @@ impl Partitions {
             Phase::Live => self.producers.oldest(id, state).is_some_and(|(last_ms, _)| {
                 last_ms.saturating_add(state.settings.producer_expiry_ms) <= now_ms
             }),
-            Phase::Draining { .. } | Phase::Deleting { .. } => false,
+            Phase::Draining { .. } | Phase::Deleting { .. } | Phase::Moving => false,
             Phase::Deleted { since_ms } => {
                 since_ms.saturating_add(DELETION_MARKER_TTL_MS) <= now_ms
             }
@@ -162,7 +171,22 @@ impl Partitions {
     pub fn live_or_draining(&self, partition: PartitionId) -> Result<&PartitionState, Rejection> {
         let found = self.get(partition);
         let found = found.filter(|state| state.is_live() || state.draining_since_ms().is_some());
-        found.ok_or(Rejection::UnknownPartition { partition })
+        found.ok_or_else(|| absent(self.get(partition), partition))
+    }
+
+    /// Whether a move has frozen the partition on this shard, or taken it away.
+    #[must_use]
+    pub fn is_moving(&self, partition: PartitionId) -> bool {
+        self.get(partition).is_some_and(PartitionState::is_moving)
+    }
+
+    /// Refuses a partition that [is moving](Self::is_moving).
+    pub(crate) fn check_hosted(&self, partition: PartitionId) -> Result<(), Rejection> {
+        if self.is_moving(partition) {
+            Err(Rejection::PartitionMoved { partition })
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns a partition's mutable state. The caller must have checked that the partition exists.

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_storage::engine::{Order, ScanLimit};
+use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::id::{PartitionId, ProducerId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, WriteBatch};
@@ -63,7 +63,11 @@ pub(super) struct Producers {
 }
 
 impl Producers {
-    pub(super) fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
+    pub(super) fn load(
+        view: &dyn View,
+        space: Space,
+        is_moving: &dyn Fn(PartitionId) -> bool,
+    ) -> Result<Self, Error> {
         let mut producers = Self {
             space,
             by_last_append: BTreeMap::new(),
@@ -71,22 +75,48 @@ impl Producers {
             cached_max: CACHED_MAX,
             must_check_batch: false,
         };
-        let mut range = key::all_producers(space);
+        producers.load_range(view, key::all_producers(space), is_moving)?;
+        Ok(producers)
+    }
+
+    /// Loads the producers of a partition that a move has opened. `view` includes the pending
+    /// write batch.
+    pub(super) fn load_partition(
+        &mut self,
+        view: &dyn View,
+        partition: PartitionId,
+    ) -> Result<(), Error> {
+        self.enable_batch_lookups();
+        self.load_range(view, key::producers(self.space, partition), &|_| false)
+    }
+
+    /// Forgets the producers of a partition that a move has frozen. Their rows stay.
+    pub(super) fn unload(&mut self, partition: PartitionId) {
+        self.by_last_append.remove(&partition);
+        self.uncache(partition);
+    }
+
+    fn load_range(
+        &mut self,
+        view: &dyn View,
+        mut range: KeyRange,
+        is_moving: &dyn Fn(PartitionId) -> bool,
+    ) -> Result<(), Error> {
+        let shard = self.space.shard;
         loop {
             let limit = ScanLimit::rows(LOAD_ROWS);
             let rows = view.scan(Family::State, range.clone(), Order::Forward, limit)?;
-            let Some((last, _)) = rows.last() else { break };
+            let Some((last, _)) = rows.last() else { return Ok(()) };
             range = range.after(last);
             for (row_key, value) in &rows {
-                let id = key::producer_of(row_key);
-                let (partition, producer) = id.ok_or_else(|| {
-                    Error::corrupt_row(space.shard, "producer", "its key is too short")
-                })?;
-                let state = ProducerState::decode(space.shard, value)?;
-                producers.index(partition, (state.last_append_ms(), producer));
+                let short = || Error::corrupt_row(shard, "producer", "its key is too short");
+                let (partition, producer) = key::producer_of(row_key).ok_or_else(short)?;
+                if !is_moving(partition) {
+                    let state = ProducerState::decode(shard, value)?;
+                    self.index(partition, (state.last_append_ms(), producer));
+                }
             }
         }
-        Ok(producers)
     }
 
     /// Call this before each command. If the pending write batch is empty, lookups of producers

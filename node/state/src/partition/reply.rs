@@ -78,6 +78,13 @@ pub enum Reply {
         #[n(0)]
         applied: bool,
     },
+    /// A step of a move was applied.
+    #[n(11)]
+    MoveStep {
+        /// The log index of the step.
+        #[n(0)]
+        index: u64,
+    },
 }
 
 /// The offset and time at which a batch was appended.

@@ -8,6 +8,7 @@ use minicbor::{Decode, Encode};
 use crate::codec;
 use crate::partition::compaction::CompactionState;
 use crate::partition::kind::PartitionKind;
+use crate::partition::moves::MoveState;
 use crate::partition::transaction::TransactionState;
 use crate::rejection::Rejection;
 use crate::settings::Settings;
@@ -46,6 +47,10 @@ pub enum Phase {
         #[n(0)]
         since_ms: i64,
     },
+    /// The partition is moving, or has moved, between this shard and another. Its rows are not
+    /// loaded, and may be incomplete; see [`Stage`](crate::partition::moves::Stage).
+    #[n(4)]
+    Moving,
 }
 
 /// The first offset that was written in a Raft term.
@@ -148,6 +153,9 @@ pub struct PartitionState {
     /// The progress of the index for lookups; `None` unless the setting `lookups` is true.
     #[n(16)]
     pub lookups: Option<LookupProgress>,
+    /// The state of moves between shards; `None` if the partition never had one.
+    #[n(17)]
+    pub moves: Option<Box<MoveState>>,
 }
 
 impl PartitionState {
@@ -171,6 +179,7 @@ impl PartitionState {
             transactions: None,
             event_token: None,
             lookups,
+            moves: None,
         }
     }
 
@@ -178,7 +187,10 @@ impl PartitionState {
     pub fn is_live(&self) -> bool {
         match self.phase {
             Phase::Live => true,
-            Phase::Draining { .. } | Phase::Deleting { .. } | Phase::Deleted { .. } => false,
+            Phase::Draining { .. }
+            | Phase::Deleting { .. }
+            | Phase::Deleted { .. }
+            | Phase::Moving => false,
         }
     }
 
@@ -187,7 +199,7 @@ impl PartitionState {
     pub fn draining_since_ms(&self) -> Option<i64> {
         match self.phase {
             Phase::Draining { since_ms } => Some(since_ms),
-            Phase::Live | Phase::Deleting { .. } | Phase::Deleted { .. } => None,
+            Phase::Live | Phase::Deleting { .. } | Phase::Deleted { .. } | Phase::Moving => None,
         }
     }
 
@@ -284,7 +296,7 @@ impl PartitionState {
         }
     }
 
-    fn is_consistent(&self) -> bool {
+    pub(super) fn is_consistent(&self) -> bool {
         let ordered = self.log_start_offset <= self.log_end_offset
             && self.first_base_offset <= self.log_end_offset;
         let empty = self.batches == 0;

@@ -7,7 +7,9 @@ use kontiki_storage::key::{Space, queue as keys};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use crate::apply::Context;
+use crate::effect::Effect;
 use crate::level::FeatureLevel;
+use crate::merged::MergedView;
 use crate::partition::read::Batch;
 use crate::partition::{Partitions, QueueHooks};
 use crate::queue::consumers::ConsumerSummary;
@@ -113,6 +115,34 @@ impl QueueHooks for Queues {
             keys::rows_of(space, id).try_for_each(|range| self.clear(view, batch, range))?;
         }
         Ok(true)
+    }
+
+    fn unload(&mut self, queue: PartitionId, effects: &mut Vec<Effect>) {
+        if self.queues.remove(&queue).is_some() {
+            effects.extend([
+                Effect::QueueChanged { queue },
+                Effect::ConsumerChanged { queue, key: 0 },
+            ]);
+        }
+    }
+
+    fn load_moved(&mut self, context: Context<'_>, queue: PartitionId) -> Result<(), Error> {
+        let Context { view, batch, effects, .. } = context;
+        self.load_queues(&MergedView::new(view, batch), Some(queue))?;
+        let Some(loaded) = self.queues.get_mut(&queue) else { return Ok(()) };
+        // No term is 0, so the demand counts as that of an earlier leader.
+        if let Some(demand) = &mut loaded.state.demand {
+            demand.term = 0;
+            batch.put(Family::State, keys::queue(self.space, queue), loaded.state.encode());
+        }
+        let consumers = loaded.consumers.rows.keys().copied().chain([0]);
+        effects.extend(consumers.map(|key| Effect::ConsumerChanged { queue, key }));
+        effects.push(Effect::QueueChanged { queue });
+        Ok(())
+    }
+
+    fn check_row(&self, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
+        Self::check_row(self.space, row_key, value)
     }
 
     fn settled(

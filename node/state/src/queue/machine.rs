@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
+use kontiki_storage::engine::{KeyRange, Row};
 use kontiki_storage::id::{Offset, PartitionId};
-use kontiki_storage::key::{self, Space, queue as keys};
+use kontiki_storage::key::{Space, queue as keys};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::bounds::ScanBounds;
@@ -24,9 +24,6 @@ use crate::level::FeatureLevel;
 use crate::partition::Partitions;
 use crate::queue::tracking::page::Page;
 use crate::stamp::Stamp;
-
-/// Rows per scan while loading a shard.
-const LOAD_ROWS: usize = 4_096;
 
 /// The queues of one shard.
 #[derive(Debug, Clone)]
@@ -159,7 +156,7 @@ impl Queue {
         self.store_delivery(ctx, offset);
     }
 
-    fn index(&mut self, offset: Offset, delivery: DeliveryRow) {
+    pub(super) fn index(&mut self, offset: Offset, delivery: DeliveryRow) {
         self.update_group(delivery.message.group, |queue| queue.insert_indexes(offset, delivery));
     }
 
@@ -286,65 +283,6 @@ impl Queue {
 }
 
 impl Queues {
-    /// Loads all queues of a shard from their rows.
-    ///
-    /// # Errors
-    /// Fails on a storage error.
-    pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
-        let mut queues: BTreeMap<PartitionId, Box<Queue>> = BTreeMap::new();
-        let short = || Error::corrupt_row(space.shard, "queue", "its key is too short");
-        for_each_row(view, keys::queues(space), |row_key, value| {
-            let id = key::partition_of(row_key).ok_or_else(short)?;
-            let state = QueueState::decode(space.shard, value)?;
-            queues.insert(id, Box::new(Queue { state, ..Queue::default() }));
-            Ok(())
-        })?;
-        for_each_row(view, keys::all_deliveries(space), |row_key, value| {
-            let id = key::partition_of(row_key).ok_or_else(short)?;
-            let offset = keys::offset_of(row_key).ok_or_else(short)?;
-            let queue = queues.get_mut(&id).ok_or_else(short)?;
-            let due_ms = queue.state.due_ms;
-            for (at, delivery) in pages::decode(space.shard, offset, value)? {
-                queue.index(at, delivery);
-            }
-            if !pages::is_page(value) {
-                queue.unpaged.insert(offset);
-            }
-            queue.state.due_ms = due_ms;
-            Ok(())
-        })?;
-        for_each_row(view, keys::all_resume_points(space), |row_key, value| {
-            let id = key::partition_of(row_key).ok_or_else(short)?;
-            let offset = keys::offset_of(row_key).ok_or_else(short)?;
-            let group = u64::from_be_bytes(value.try_into().map_err(|_| short())?);
-            let queue = queues.get_mut(&id).ok_or_else(short)?;
-            queue.resume_points.insert(offset, group);
-            queue.resume_by_group.insert(group, offset);
-            if queue.state.skipped_groups > 0 {
-                queue.skipped_groups.insert((queue.in_flight(group), offset));
-            }
-            Ok(())
-        })?;
-        for_each_row(view, keys::all_redrives(space), |row_key, value| {
-            let id = key::partition_of(row_key).ok_or_else(short)?;
-            let number = keys::offset_of(row_key).ok_or_else(short)?.0;
-            let queue = queues.get_mut(&id).ok_or_else(short)?;
-            queue.redrives.insert(number);
-            if RedriveTask::decode(space.shard, value)?.status.is_active() {
-                queue.active_redrive = Some(number);
-            }
-            Ok(())
-        })?;
-        for_each_row(view, keys::all_consumers(space), |row_key, value| {
-            let id = key::partition_of(row_key).ok_or_else(short)?;
-            let key = keys::offset_of(row_key).ok_or_else(short)?.0;
-            let queue = queues.get_mut(&id).ok_or_else(short)?;
-            queue.consumers.insert(key, ConsumerRow::decode(space.shard, value)?);
-            Ok(())
-        })?;
-        Ok(Self { space, queues, pending: PendingRows::default() })
-    }
-
     /// Checks that a row can be decoded, if it belongs to a queue. Other rows are not checked.
     pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
         let shard = space.shard;
@@ -407,21 +345,5 @@ impl Queues {
     /// Whether both state machines hold the same state, ignoring caches.
     pub fn same_state(&self, other: &Self) -> bool {
         self.queues == other.queues
-    }
-}
-
-fn for_each_row(
-    view: &dyn View,
-    mut range: KeyRange,
-    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
-) -> Result<(), Error> {
-    loop {
-        let limit = ScanLimit::rows(LOAD_ROWS);
-        let rows = view.scan(Family::State, range.clone(), Order::Forward, limit)?;
-        let Some((last, _)) = rows.last() else { return Ok(()) };
-        range = range.after(last);
-        for (row_key, value) in &rows {
-            visit(row_key, value)?;
-        }
     }
 }

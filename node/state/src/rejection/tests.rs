@@ -15,6 +15,8 @@ fn samples() -> Vec<(u16, Rejection)> {
         (104, Rejection::InvalidRecord { partition, fault: BatchFault::Empty }),
         (111, Rejection::TransactionsUnsupported(partition)),
         (112, Rejection::IsAnEventStore(StoreOperation::Produce)),
+        (113, Rejection::PartitionMoved { partition }),
+        (114, Rejection::MoveNotReady(ShardId(2))),
         (200, Rejection::NotBootstrapped),
         (
             203,
@@ -33,6 +35,7 @@ fn samples() -> Vec<(u16, Rejection)> {
             },
         ),
         (244, Rejection::ProducerIdsExhausted { requested: 1, remaining: 0 }),
+        (245, Rejection::MoveConflict("unfinished".to_owned())),
         (267, Rejection::SubscriptionExists("all".to_owned())),
         (268, Rejection::UnknownSubscription("all".to_owned())),
         (269, Rejection::SubscriptionsLimit(10_000)),

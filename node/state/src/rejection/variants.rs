@@ -241,6 +241,18 @@ pub enum Rejection {
     #[error("the topic is an event store, which {0}")]
     #[n(112)]
     IsAnEventStore(#[n(0)] StoreOperation),
+    /// The partition is moving, or has moved, to another shard.
+    #[error("partition {partition} is moving to another shard; the request was not applied: retry")]
+    #[n(113)]
+    PartitionMoved {
+        /// The partition.
+        #[cbor(n(0), with = "crate::codec::id")]
+        partition: PartitionId,
+    },
+    /// The shard cannot take a step of a move yet. Clients never get this rejection.
+    #[error("shard {0} is not ready for the move: its clock or state lags; retry")]
+    #[n(114)]
+    MoveNotReady(#[cbor(n(0), with = "crate::codec::id")] ShardId),
 
     /// The partition is a log, not a queue.
     #[error(fmt = partition::not_a_queue)]
@@ -518,6 +530,10 @@ pub enum Rejection {
         #[n(1)]
         remaining: u64,
     },
+    /// A move of a partition cannot begin or continue.
+    #[error("{0}")]
+    #[n(245)]
+    MoveConflict(#[n(0)] String),
     /// A command for an exchange or binding was rejected.
     #[error("{0}")]
     #[n(260)]

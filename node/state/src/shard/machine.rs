@@ -33,6 +33,7 @@ pub struct Effects {
 /// Its in-memory state includes changes that are not yet stored. Other threads must therefore read
 /// stored rows, with [`crate::partition::read`].
 #[derive(Debug, Clone)]
+#[allow(clippy::large_enum_variant, reason = "a node has only one for each replica")]
 pub enum ShardMachine {
     /// The catalog, on shard 0.
     Catalog(Catalog),
@@ -76,8 +77,8 @@ impl ShardMachine {
         effects: &mut Effects,
     ) -> Result<Bytes, Error> {
         let context = Context { view, stamp, payloads, batch, effects: &mut effects.data };
-        let outcome: Outcome = match (Command::decode(command), &mut *self) {
-            (Err(error), _) => Err(error.into()),
+        let outcome: Outcome = match (self.admit(command), &mut *self) {
+            (Err(rejection), _) => Err(rejection),
             (Ok(Command::Restore(RestoreCommand::QueueEnds { .. })), Self::Restoring(shard)) => {
                 Ok(queue_ends(&context, shard.space)?)
             }
@@ -135,6 +136,14 @@ impl ShardMachine {
         #[cfg(feature = "faults")]
         crate::fault::check(command, payloads);
         Ok(encode_outcome(&outcome))
+    }
+
+    fn admit(&self, command: &[u8]) -> Result<Command, Rejection> {
+        let command = Command::decode(command)?;
+        if let Some(partitions) = self.partitions() {
+            super::moves::check(partitions, &command)?;
+        }
+        Ok(command)
     }
 
     /// Returns the feature level that this shard has adopted; `None` before the cluster is

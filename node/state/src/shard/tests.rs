@@ -1,6 +1,7 @@
 //! Tests that existing logs stay readable and that invalid commands are rejected.
 
 mod frozen;
+mod moves;
 
 use bytes::Bytes;
 use kontiki_storage::id::{PartitionId, ShardId};

@@ -121,6 +121,7 @@ fn format_outcome(outcome: shard::Outcome) -> Vec<String> {
         | Reply::Positions { .. }
         | Reply::Draining
         | Reply::Compacted { .. }
+        | Reply::MoveStep { .. }
         | Reply::LevelRaised { .. } => format!("{reply:?}"),
     }]
 }

@@ -368,6 +368,18 @@ impl Write {
         }
     }
 
+    /// Returns the partition or queue that the write changes.
+    #[must_use]
+    pub fn partition(&self) -> Option<PartitionId> {
+        match self {
+            Self::Produce { .. } | Self::Send(_) => self.target(),
+            Self::Open { partition, .. } => Some(*partition),
+            Self::Settle(settle) => Some(settle.queue),
+            Self::Position(advance) => Some(advance.key.partition),
+            Self::Offsets(_) | Self::Key(_) => None,
+        }
+    }
+
     /// Returns the partition or queue that an output of a unit of work goes to.
     #[must_use]
     pub fn target(&self) -> Option<PartitionId> {

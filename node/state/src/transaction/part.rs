@@ -41,6 +41,19 @@ impl Part {
         self.writes.is_empty() && self.partitions.is_empty() && self.offsets.is_empty()
     }
 
+    /// Whether an unfinished write changes this partition or queue.
+    pub(crate) fn names(&self, partition: PartitionId) -> bool {
+        let names = |write: &StagedWrite| match write {
+            StagedWrite::Settle(settle) => settle.queue == partition,
+            StagedWrite::Position(advance) => advance.key.partition == partition,
+            StagedWrite::Produce { .. }
+            | StagedWrite::Send { .. }
+            | StagedWrite::Offsets { .. }
+            | StagedWrite::Key { .. } => write.target() == Some(partition),
+        };
+        self.partitions.contains(&partition) || self.writes.iter().any(names)
+    }
+
     /// Returns the targets of the unfinished writes, each with its number of items. A target can
     /// occur more than once.
     pub(crate) fn targets(self) -> Vec<(Target, u64)> {

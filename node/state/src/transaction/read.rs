@@ -146,6 +146,26 @@ pub fn part(view: &dyn View, space: Space, id: TransactionId) -> Result<Option<P
 /// # Errors
 /// Fails on a storage error.
 pub fn unfinished_parts(view: &dyn View, space: Space) -> Result<Vec<TransactionId>, Error> {
+    find_parts(view, space, &|part| !part.is_empty())
+}
+
+/// Returns the transactions whose unfinished parts change a partition or queue.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn parts_naming(
+    view: &dyn View,
+    space: Space,
+    partition: PartitionId,
+) -> Result<Vec<TransactionId>, Error> {
+    find_parts(view, space, &|part| part.names(partition))
+}
+
+fn find_parts(
+    view: &dyn View,
+    space: Space,
+    selects: &dyn Fn(&Part) -> bool,
+) -> Result<Vec<TransactionId>, Error> {
     let (mut range, mut found) = (keys::parts(space), Vec::new());
     loop {
         let limit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
@@ -153,7 +173,7 @@ pub fn unfinished_parts(view: &dyn View, space: Space) -> Result<Vec<Transaction
         let Some((last, _)) = page.last() else { return Ok(found) };
         range = range.after(last);
         for (row_key, value) in &page {
-            if !rows::decode::<Part>(space, value)?.is_empty() {
+            if selects(&rows::decode(space, value)?) {
                 let id = keys::id_of(row_key).ok_or_else(|| rows::corrupt(space, "invalid key"))?;
                 found.push(TransactionId(id));
             }

@@ -150,7 +150,13 @@ impl Backups {
         let mut era = None;
         if self.node.supports(FeatureLevel::RESTORE_ERAS) && !mutant::is(Mutant::RestoreReusesIds) {
             let ends = try_join_all(others().map(|(shard, _)| self.queue_ends(*shard, backup)));
-            let ends = ends.await?.into_iter().flatten().collect();
+            // During a move, two shards have the queue. The copy that stays is never the shorter.
+            let mut ends: Vec<_> = ends.await?.into_iter().flatten().collect();
+            ends.sort_unstable();
+            let ends = ends.into_iter().fold(QueueEnds::new(), |mut all, (queue, end)| {
+                all.insert(queue, end);
+                all
+            });
             era = Some(NewEra { era: Era::at(self.node.time_ms()), ends });
         }
         self.propose_restore(

@@ -150,6 +150,9 @@ impl Log {
         let location = node.catalog.locate(topic, partition).ok()?;
         let created_ms =
             node.catalog.read(|catalog| catalog.topic(location.topic).map(|it| it.created_ms))?;
+        if node.catalog.read(|catalog| catalog.epoch_base(location.partition)) > 0 {
+            return Some(false);
+        }
         let replica = node.raft.shard(location.shard)?;
         let term_age_ms = i64::try_from(replica.term_age()?.as_millis()).ok()?;
         let term_start_ms = node.time_ms().saturating_sub(term_age_ms);

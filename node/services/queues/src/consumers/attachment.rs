@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use kontiki_shards::Node;
 use kontiki_shards::PartitionLocation;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
@@ -109,12 +110,29 @@ impl Attachments {
         self.all.lock().expect("nothing panics under this lock")
     }
 
-    pub(super) fn remove(&self, shard: ShardId, key: u64) {
-        self.lock().entry(shard).or_default().remove(&key);
+    pub(super) fn remove(&self, key: u64) {
+        self.lock().values_mut().for_each(|all| drop(all.remove(&key)));
     }
 
-    pub(super) fn contains(&self, shard: ShardId, key: u64) -> bool {
-        self.lock().get(&shard).is_some_and(|all| all.contains_key(&key))
+    pub(super) fn contains(&self, key: u64) -> bool {
+        self.lock().values().any(|all| all.contains_key(&key))
+    }
+
+    /// Lists each consumer under the shard that hosts its queue now.
+    pub(super) fn follow_moves(&self, node: &Node) {
+        let mut listed = Vec::new();
+        for (shard, all) in self.lock().iter() {
+            listed.extend(all.iter().filter_map(|(key, it)| Some((*shard, *key, it.upgrade()?))));
+        }
+        for (shard, key, consumer) in listed {
+            let Some(location) = consumer.state().location else { continue };
+            let host = node.shard_of(location.partition, shard);
+            if host != shard {
+                let mut all = self.lock();
+                let moved = all.get_mut(&shard).and_then(|all| all.remove_entry(&key));
+                all.entry(host).or_default().extend(moved);
+            }
+        }
     }
 }
 

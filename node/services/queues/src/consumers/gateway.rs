@@ -152,7 +152,7 @@ impl Queues {
             Ok(None) => state.was_in_memory = true,
             Err(error) => {
                 if error.code == Code::CONSUMER_DETACHED {
-                    self.attachments.remove(location.shard, state.key);
+                    self.attachments.remove(state.key);
                     let (location, was_in_memory) = (state.location, state.was_in_memory);
                     *state = AttachmentState { location, was_in_memory, ..Default::default() };
                 }
@@ -237,7 +237,7 @@ impl Queues {
         if state.is_stored() && response.as_ref().is_err_and(Error::is_retryable) {
             tokio::spawn(Arc::clone(self).retry_detach(Arc::clone(consumer), location, wire));
         } else {
-            self.attachments.remove(location.shard, state.key);
+            self.attachments.remove(state.key);
         }
         let response = response.map_err(|error| queue_error(&consumer.queue, error))?;
         let (Some(released), Some(action)) = (response, release) else {
@@ -267,7 +267,7 @@ impl Queues {
                 break;
             }
         }
-        self.attachments.remove(location.shard, wire.key);
+        self.attachments.remove(wire.key);
     }
 
     /// Resets the `expires_ms` timer of an existing queue that a client declares again, or
@@ -291,7 +291,7 @@ impl Queues {
     ) -> Result<Option<u64>, Error> {
         let (queue, consumer) = (location.partition.0, consumer.to_owned());
         let request = call::Consumer(Consumer { queue, consumer, event, attachment });
-        Ok(self.node.read_shard(location.shard, request, self.node.default_deadline()).await?.0)
+        Ok(self.node.read_partition(location, request, self.node.default_deadline()).await?.0)
     }
 }
 
@@ -302,6 +302,7 @@ pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
         tokio::time::sleep(GATEWAY_HEARTBEAT_INTERVAL).await;
         pending.take_finished();
         let is_supported = queues.node.supports(FeatureLevel::STORED_CONSUMERS);
+        queues.attachments.follow_moves(&queues.node);
         queues.attachments.lock().retain(|shard, all| {
             all.retain(|_, consumer| consumer.strong_count() > 0);
             let consumers = all.values().filter_map(std::sync::Weak::upgrade).collect();
@@ -342,7 +343,7 @@ async fn send_heartbeat(
         }
     }
     let listed = listed.into_iter().flatten().map(|(queue, key)| (PartitionId(queue), key));
-    let dropped = listed.filter(|(_, key)| !queues.attachments.contains(shard, *key)).collect();
+    let dropped = listed.filter(|(_, key)| !queues.attachments.contains(*key)).collect();
     detach_all(&queues, shard, None, dropped, DetachCause::Lost).await;
 }
 

@@ -93,11 +93,19 @@ impl ShardConsumers {
             Some(row) => entry.rows.insert(key, row.clone()),
             None => entry.rows.remove(&key),
         };
+        let is_new = before.is_none();
         if let Some(before) = before {
             self.unindex((queue, key), &before);
         }
         match row.map(|row| row.gateway) {
-            Some(Some(id)) => self.gateways.entry(id).or_default().consumers.extend([(queue, key)]),
+            Some(Some(id)) => {
+                let gateway = self.gateways.entry(id).or_default();
+                // A moved consumer's heartbeats went to another shard, so it gets the full timeout.
+                if is_new && !gateway.is_expired() {
+                    gateway.silent_rounds = 0;
+                }
+                gateway.consumers.insert((queue, key));
+            }
             Some(None) => self.polling.extend([((queue, key), None)]),
             None => {}
         }

@@ -51,7 +51,10 @@ impl<'a> LedQueue<'a> {
         let partition = reading.states(&[id.0]).await?.pop().ok_or_else(deleted_error)??;
         let settings = partition.kind.queue().cloned().ok_or(Rejection::NotAQueue(id))?;
         let state = reading.read_rows(|view, space| rows::queue(view, space, id));
-        let state = reading.check_corruption(state).await?.ok_or_else(deleted_error)?;
+        let Some(state) = reading.check_corruption(state).await? else {
+            reading.check_hosted([id]).await?;
+            return Err(deleted_error());
+        };
         let (term, now) = (reading.replica.role().term, Instant::now());
         let tracker = queues.consumers.get_or_create(id, reading.replica.id(), term);
         let may_store = adopts && queues.node.supports(FeatureLevel::STORED_CONSUMERS);

@@ -1,7 +1,7 @@
 //! The registries of all queues that this node leads.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kontiki_state::queue::QueueSettings;
@@ -23,8 +23,8 @@ struct Woken {
 /// task.
 #[derive(Debug)]
 pub struct ConsumerTracker {
-    /// The queue's shard.
-    pub shard: ShardId,
+    /// The id of the queue's shard.
+    shard: AtomicU32,
     queue: PartitionId,
     woken: Arc<Woken>,
     watched: AtomicBool,
@@ -33,6 +33,11 @@ pub struct ConsumerTracker {
 }
 
 impl ConsumerTracker {
+    /// Returns the queue's shard.
+    pub fn shard(&self) -> ShardId {
+        ShardId(self.shard.load(Ordering::Relaxed))
+    }
+
     /// Locks the queue's consumer state. Resets it first if it is from a Raft term before `term`.
     pub fn lock_term(&self, term: u64) -> MutexGuard<'_, ConsumerRegistry> {
         let mut registry = self.lock();
@@ -90,18 +95,32 @@ impl Consumers {
         term: u64,
     ) -> Arc<ConsumerTracker> {
         let mut all = self.0.lock().expect("nothing panics under this lock");
-        Arc::clone(all.entry(queue).or_insert_with(|| {
+        let tracker = all.entry(queue).or_insert_with(|| {
             let registry = Mutex::new(ConsumerRegistry::new(term, Instant::now()));
             let woken = Arc::clone(&self.1);
             Arc::new(ConsumerTracker {
-                shard,
+                shard: AtomicU32::new(shard.0),
                 queue,
                 woken,
                 watched: AtomicBool::new(false),
                 expires: AtomicBool::new(false),
                 registry,
             })
-        }))
+        });
+        // The terms of different shards are not comparable.
+        if tracker.shard() != shard {
+            tracker.shard.store(shard.0, Ordering::Relaxed);
+            *tracker.lock() = ConsumerRegistry::new(term, Instant::now());
+        }
+        Arc::clone(tracker)
+    }
+
+    /// Forgets a queue's consumers as an election on `shard` would.
+    pub fn reset(&self, shard: ShardId, queue: PartitionId) {
+        if let Some(tracker) = self.tracker(queue).filter(|tracker| tracker.shard() == shard) {
+            let mut registry = tracker.lock();
+            *registry = ConsumerRegistry::new(registry.term, Instant::now());
+        }
     }
 
     /// Returns the object that tracks a queue's consumers, if there is one.
@@ -129,7 +148,7 @@ impl Consumers {
             // If the tracker has another reference, the task that serves the queue's receive
             // requests still uses it.
             let last_used = Arc::strong_count(one) > 1;
-            if !last_used && !leads(one.shard) {
+            if !last_used && !leads(one.shard()) {
                 return false;
             }
             if one.is_watched() {

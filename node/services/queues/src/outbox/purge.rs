@@ -92,6 +92,7 @@ impl Queues {
         }
         // A node that has lost the leadership finds no refusal, which must not count as success.
         reading.confirm_term(term).await?;
+        reading.check_hosted([queue]).await?;
         Ok(Response::Purged { removed, more: removed >= REQUEST_MAX || is_rerouted }.into())
     }
 

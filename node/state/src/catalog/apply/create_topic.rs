@@ -85,6 +85,7 @@ pub(super) fn create(
         request: create.request,
         queue: create.queue.clone().map(Arc::new),
         eras: create.queue.as_ref().and_then(|_| current_era(catalog)),
+        moves: std::collections::BTreeMap::new(),
     };
     catalog.counters.next_topic.0 += 1;
     let reply = created_reply(&topic, false);

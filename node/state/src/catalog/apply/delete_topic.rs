@@ -18,7 +18,8 @@ pub(super) fn delete(
     let partitions = existing.partitions.clone();
     if existing.is_active() {
         let state = TopicState::Deleting { since_ms: stamp.time_ms };
-        let row = Topic { state, ..existing.clone() };
+        let mut row = Topic { state, ..existing.clone() };
+        row.cancel_moves("the topic or queue was deleted");
         catalog.remove_parameter(&ParameterKey::of_stream(&row.name), batch);
         super::suspend::suspend_all(catalog, &row, batch);
         catalog.put_topic(row, batch);
@@ -41,8 +42,13 @@ pub(super) fn mark_purged(
     if existing.is_active() {
         return Err(Rejection::TopicNotDeleting(topic));
     }
+    // The move's record tells the other shard to remove its copy.
+    if let Some(partition) = purged.iter().find(|id| catalog.moving.contains(id)) {
+        return Err(Rejection::PartitionMoved { partition: *partition });
+    }
     let before = existing.partitions.len();
     let mut row = existing.clone();
+    row.moves.retain(|partition, _| !purged.contains(partition));
     row.partitions.retain(|partition| !purged.contains(&partition.partition));
     let remaining = row.partitions.len();
     if remaining == 0 {

@@ -140,7 +140,10 @@ fn finish(
     }
     let Cluster { limits, hashed_shard_count, .. } = backup;
     catalog.put_cluster(Cluster { limits, lineage, hashed_shard_count, ..current }, batch);
-    contents.topics.into_values().for_each(|topic| catalog.put_topic(topic, batch));
+    for mut topic in contents.topics.into_values() {
+        topic.cancel_moves("the cluster was restored from a backup");
+        catalog.put_topic(topic, batch);
+    }
     contents.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));
     contents.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
     contents.subscriptions.into_values().for_each(|row| catalog.put_subscription(row, batch));

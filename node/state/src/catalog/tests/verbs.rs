@@ -162,6 +162,7 @@ fn format_reply(reply: &Reply) -> Vec<String> {
         | Reply::RoutingUpdated { .. }
         | Reply::SubscriptionCreated { .. }
         | Reply::SchemaRegistered(_)
+        | Reply::Move(_)
         | Reply::RuleAdded { .. } => format!("{reply:?}"),
     }]
 }

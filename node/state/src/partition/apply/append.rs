@@ -353,7 +353,8 @@ pub(crate) fn store(
     if let Some(producer) = header.producer.filter(|_| header.attributes.transactional) {
         state.enter_transaction(producer.id);
     }
-    state.enter_epoch(stamp.term);
+    let leader_epoch = state.epoch(stamp.term);
+    state.enter_epoch(leader_epoch);
     state.running_max_timestamp = state.running_max_timestamp.max(max_timestamp);
     state.log_end_offset = next_offset;
     state.bytes += u64::from(header.bytes);
@@ -365,7 +366,7 @@ pub(crate) fn store(
         record_count: header.record_count,
         max_timestamp,
         running_max_timestamp: state.running_max_timestamp,
-        leader_epoch: stamp.term,
+        leader_epoch,
         append_time: stamp.time_ms,
         producer: header.producer.map(|producer| RowProducer {
             id: producer.id,

@@ -38,7 +38,7 @@ pub(super) fn remove_origins(
     context: Context<'_>,
     rows: &[OriginRow],
 ) -> Reply {
-    for row in rows {
+    for row in rows.iter().filter(|row| !machine.is_moving(row.queue)) {
         context.batch.delete(Family::State, row.key(machine.space));
     }
     Reply::Expired { producers: 0, partitions: 0, more: false }

@@ -36,6 +36,7 @@ pub(super) fn apply(
                 let (topic, requested) = (existing.topic, topic);
                 Err(Rejection::PartitionExists { partition, topic, requested }.into())
             }
+            Phase::Moving => Err(Rejection::PartitionMoved { partition }.into()),
             Phase::Draining { .. } | Phase::Deleting { .. } | Phase::Deleted { .. } => {
                 Err(Rejection::PartitionDeleted { partition }.into())
             }

@@ -7,6 +7,7 @@ use kontiki_storage::{Family, key};
 use super::{ApplyError, Context, check_limit};
 use crate::effect::Effect;
 use crate::partition::{Partitions, Phase, QueueHooks, Reply, retention};
+use crate::rejection::Rejection;
 
 /// Deletes a partition. A queue that is still moving messages to other queues is only closed to
 /// clients until those moves finish.
@@ -58,6 +59,7 @@ pub(super) fn apply(
     };
     match state.phase {
         Phase::Deleted { .. } => return Ok(Reply::PartitionDeleted { remaining: 0 }),
+        Phase::Moving => return Err(Rejection::PartitionMoved { partition }.into()),
         Phase::Deleting { .. } => {}
         Phase::Live | Phase::Draining { .. } => {
             state.phase = Phase::Deleting { since_ms: now_ms };

@@ -59,6 +59,9 @@ pub(super) fn delete(
     let Context { view, batch, .. } = context;
     let mut changed = 0;
     for PositionKey { partition, subscription } in positions {
+        if machine.is_moving(*partition) {
+            continue;
+        }
         let row_key = key::position(machine.space, *partition, *subscription);
         let Some(row) = overlay::get(view, batch, &row_key)? else { continue };
         if !Position::decode(machine.space.shard, &row).is_ok_and(|it| it.pinned_by.is_some()) {

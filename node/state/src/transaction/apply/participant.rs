@@ -164,6 +164,9 @@ impl Machine<'_> {
         write: &Write,
         is_last: bool,
     ) -> Result<Option<PartitionId>, ApplyError> {
+        if let Some(target) = write.partition() {
+            self.check_moves(target, part.partitions.binary_search(&target).is_err())?;
+        }
         let context = self.context.reborrow();
         match write {
             &Write::Open { partition: target, producer, is_new_epoch } => {

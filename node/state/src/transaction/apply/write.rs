@@ -1,10 +1,12 @@
 //! Stages, commits and aborts one write of a unit of work, in the state machine of its target.
 
 use kontiki_storage::Error;
+use kontiki_storage::id::PartitionId;
 use kontiki_storage::payload::PayloadRef;
 
 use super::{Machine, decrease};
 use crate::apply::ApplyError;
+use crate::partition::moves::Stage;
 use crate::partition::{BatchHeader, transaction as partition};
 use crate::rejection::Rejection;
 use crate::transaction::part::StagedWrite;
@@ -27,6 +29,9 @@ impl Machine<'_> {
         write: &Write,
         payloads: Payloads,
     ) -> Result<StagedWrite, ApplyError> {
+        if let Some(partition) = write.partition() {
+            self.check_moves(partition, payloads == Payloads::Staged)?;
+        }
         Ok(match write {
             &Write::Produce { append, wall_ms } => {
                 self.claim_payload(append.payload)?;
@@ -71,6 +76,20 @@ impl Machine<'_> {
                 return Err(Rejection::invalid("the partition to open", partition, expected).into());
             }
         })
+    }
+
+    /// Refuses a write to a moving partition. One that `is_staged` is refused earlier, because a
+    /// partition cannot be sealed until it is finished.
+    pub(super) fn check_moves(
+        &self,
+        partition: PartitionId,
+        is_staged: bool,
+    ) -> Result<(), Rejection> {
+        let stage = self.partitions.get(partition).and_then(|state| state.move_stage());
+        if is_staged && matches!(stage, Some((_, Stage::Quiescing))) {
+            return Err(Rejection::PartitionMoved { partition });
+        }
+        self.partitions.check_hosted(partition)
     }
 
     /// Performs or drops a staged write. Returns the result of a committed output.

@@ -1,0 +1,193 @@
+//! Sends the rows of a moving partition to its target: first all of them, then the changed ones.
+//!
+//! Memory: one command, and the [tracked keys](Tracking).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::moves::{ChangedKeys, Tracking};
+use kontiki_shards::{Error, Routing};
+use kontiki_state::partition::decode_batch;
+use kontiki_state::partition::moves::{ChangedRow, Changes, ClearedRange, Step};
+use kontiki_storage::Family;
+use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
+use kontiki_storage::id::{Offset, SegmentId, ShardId};
+use kontiki_storage::key::{self, Space};
+use kontiki_storage::payload::{PayloadLocation, PayloadRef};
+use tokio::time::Instant;
+
+use super::source::conflict;
+use super::step::Steps;
+
+/// The size of a command of the first pass. It is small, because the writes of other partitions
+/// wait behind it.
+const SCAN_BYTES: usize = 256 << 10;
+/// The size of a command with changed rows, which must outpace the partition's writers.
+const CHANGES_BYTES: usize = 2 << 20;
+/// Maximum number of rows or ranges in a command.
+const ROWS_MAX: usize = 2_048;
+/// The first pass sends the changed rows whenever their keys use this much memory.
+const TRACKED_BYTES: usize = 256 << 10;
+
+/// One attempt to copy a partition.
+pub(super) struct Copier<'a> {
+    steps: Steps<'a>,
+    reading: ReadContext<'a>,
+    target: ShardId,
+    space: Space,
+    tracking: Tracking,
+    /// The rows that the first pass has not read yet. Their changes need not be sent.
+    unread: VecDeque<KeyRange>,
+    /// The next command, with its payloads and size.
+    changes: Changes,
+    payloads: Vec<Bytes>,
+    bytes: usize,
+}
+
+impl<'a> Copier<'a> {
+    /// `tracking` must have begun before `log_end` was read.
+    pub(super) fn new(
+        (steps, reading): (Steps<'a>, ReadContext<'a>),
+        (target, attempt): (ShardId, u64),
+        tracking: Tracking,
+        log_end: Offset,
+    ) -> Self {
+        let space = reading.replica.view().1;
+        let mut unread: VecDeque<_> = key::partition_ranges(space, steps.partition).collect();
+        // Later batches count as changes, so that the rate limit does not apply to them.
+        unread[0] = key::batches(space, steps.partition, Offset(0), log_end);
+        let changes = Changes { attempt, ..Changes::default() };
+        let (payloads, bytes) = (Vec::new(), 0);
+        Self { steps, reading, target, space, tracking, unread, changes, payloads, bytes }
+    }
+
+    /// Returns the number of commands that were sent.
+    pub(super) fn sequence(&self) -> u64 {
+        self.changes.sequence
+    }
+
+    /// Sends all rows, at the configured rate.
+    pub(super) async fn send_all(&mut self) -> Result<(), Error> {
+        let rate = self.reading.node.copy_bytes_per_second;
+        while !self.unread.is_empty() {
+            let started = Instant::now();
+            self.read_unread().await?;
+            let bytes = self.bytes;
+            self.send().await?;
+            if self.tracking.bytes() >= TRACKED_BYTES {
+                self.send_changes(false).await?;
+            }
+            if rate > 0 {
+                tokio::time::sleep_until(
+                    started + Duration::from_secs_f64(bytes as f64 / rate as f64),
+                )
+                .await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fills the next command with unread rows.
+    async fn read_unread(&mut self) -> Result<(), Error> {
+        let _pin = self.reading.node.payloads.pin();
+        while let Some(range) = self.unread.front().cloned().filter(|_| !self.is_full(SCAN_BYTES)) {
+            let limit = ScanLimit { rows: 256, bytes: SCAN_BYTES };
+            let rows = self.reading.read_rows(|view, _| {
+                view.scan(Family::State, range.clone(), Order::Forward, limit)
+            });
+            let rows = self.reading.check_corruption(rows).await?;
+            if rows.is_empty() {
+                self.unread.pop_front();
+            }
+            for (row_key, value) in rows {
+                if self.is_full(SCAN_BYTES) {
+                    return Ok(());
+                }
+                self.unread[0] = range.after(&row_key);
+                self.add(row_key, Some(value)).await?;
+            }
+            self.unread.retain(|range| !range.is_empty());
+        }
+        Ok(())
+    }
+
+    /// Sends the rows that have changed since the last call.
+    pub(super) async fn send_changes(&mut self, is_sealed: bool) -> Result<(), Error> {
+        let changed = self.tracking.take(is_sealed);
+        let ChangedKeys { cleared, keys, .. } = changed
+            .ok_or_else(|| conflict("the partition changes faster than it can be copied"))?;
+        for range in cleared.into_iter().filter(|range| !range.is_empty()) {
+            if self.changes.cleared.len() == ROWS_MAX {
+                self.send().await?;
+            }
+            let [start, end] = [range.start, range.end].map(|it| key::strip_space(&it).to_vec());
+            self.changes.cleared.push(ClearedRange { start, end });
+        }
+        for row_key in keys {
+            if self.unread.iter().any(|range| range.contains(&row_key)) {
+                continue;
+            }
+            if self.is_full(CHANGES_BYTES) {
+                self.send().await?;
+            }
+            let _pin = key::owns_payload(&row_key).then(|| self.reading.node.payloads.pin());
+            let value = self.reading.read_rows(|view, _| view.get(Family::State, &row_key));
+            let value = self.reading.check_corruption(value).await?;
+            self.add(row_key, value).await?;
+        }
+        self.send().await
+    }
+
+    fn is_full(&self, bytes_max: usize) -> bool {
+        self.bytes >= bytes_max || self.changes.rows.len() >= ROWS_MAX
+    }
+
+    /// Adds a row to the next command. The caller has pinned the payloads.
+    async fn add(&mut self, row_key: Bytes, mut value: Option<Bytes>) -> Result<(), Error> {
+        if let Some(stored) = value.take_if(|_| key::owns_payload(&row_key)) {
+            let batch = decode_batch(self.space.shard, &(row_key.clone(), stored));
+            let mut row = self.reading.check_corruption(batch).await?.row;
+            self.reading.deadline = self.reading.node.default_deadline();
+            let payload = match &row.payload {
+                PayloadRef::Inline(bytes) => bytes.clone(),
+                PayloadRef::Stored(location) => self.reading.payload(*location).await?,
+            };
+            // The target's log decides where a payload is stored, and whether its disk has room.
+            let length = u32::try_from(payload.len()).expect("a payload's length is a u32");
+            let location = PayloadLocation {
+                segment: SegmentId(0),
+                offset: 0,
+                length,
+                crc: row.payload.crc(),
+            };
+            row.payload = PayloadRef::Stored(location);
+            value = Some(row.encode());
+            // A large batch goes alone, because it may only just fit into a command.
+            if payload.len() > CHANGES_BYTES {
+                self.send().await?;
+            }
+            self.bytes += payload.len();
+            self.payloads.push(payload);
+        }
+        self.bytes += row_key.len() + value.as_ref().map_or(0, Bytes::len);
+        let (key, value) = (key::strip_space(&row_key).to_vec(), value.map(Vec::from));
+        self.changes.rows.push(ChangedRow { key, value });
+        Ok(())
+    }
+
+    async fn send(&mut self) -> Result<(), Error> {
+        if self.changes.rows.is_empty() && self.changes.cleared.is_empty() {
+            return Ok(());
+        }
+        let Changes { attempt, sequence, .. } = self.changes;
+        let next = Changes { attempt, sequence: sequence + 1, ..Changes::default() };
+        let step = Step::Copy(std::mem::replace(&mut self.changes, next));
+        let payloads = std::mem::take(&mut self.payloads);
+        self.bytes = 0;
+        Box::pin(self.steps.propose((self.target, Routing::Forward), step, payloads))
+            .await
+            .map(drop)
+    }
+}
