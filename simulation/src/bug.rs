@@ -76,6 +76,7 @@ impl Bug {
             ) => Profile::Liveness,
             Self::Raft(bug) if lease_mutants.contains(&bug) => Profile::Leases,
             Self::Queues(_) if self.name().starts_with("group-") => Profile::Groups,
+            Self::Queues(_) if self.name().starts_with("move-") => Profile::Moves,
             Self::Queues(_) if self.name().starts_with("amqp-") => Profile::Amqp,
             Self::Queues(_) if self.name().starts_with("events-") => Profile::Events,
             Self::Queues(_) if self.name().starts_with("schemas-") => Profile::Schemas,

@@ -4,6 +4,7 @@
 mod consumers;
 mod growth;
 mod mixed;
+mod moves;
 mod scenario;
 mod settings;
 mod sizes;
@@ -66,6 +67,8 @@ pub enum Profile {
     Schemas,
     /// Shards and nodes are added, with the faults of another profile that the seed selects.
     Growth,
+    /// Partitions move between shards, with the faults of another profile that the seed selects.
+    Moves,
 }
 
 /// The profiles that lend their faults and settings to a profile that runs only one suite.
@@ -113,6 +116,7 @@ impl Profile {
             Self::Events => "events",
             Self::Schemas => "schemas",
             Self::Growth => "growth",
+            Self::Moves => "moves",
         }
     }
 
@@ -142,11 +146,12 @@ impl Profile {
             Self::Events => "an event store only, with the faults of each profile in turn",
             Self::Schemas => "schemas and tracking only, with the faults of each profile in turn",
             Self::Growth => "shards and nodes are added, with the faults of each profile in turn",
+            Self::Moves => "partitions move between shards, with the faults of each profile",
         }
     }
 
     /// All profiles.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -167,11 +172,12 @@ impl Profile {
         Self::Events,
         Self::Schemas,
         Self::Growth,
+        Self::Moves,
     ];
 
     /// Returns the profile to run for a seed. This is `self`, except that `swarm` runs a
-    /// specialized profile for about a third of its seeds, and that `growth` and the profiles with
-    /// [only one suite](Self::only_suite) run each of the fault profiles in turn.
+    /// specialized profile for about a third of its seeds, and that `growth`, `moves` and the
+    /// profiles with [only one suite](Self::only_suite) run each of the fault profiles in turn.
     fn for_seed(self, seed: u64) -> Self {
         match (self, seed % 20) {
             (Self::Swarm, 3 | 13) => Self::Conservation,
@@ -186,6 +192,7 @@ impl Profile {
                 | Self::Growth,
                 _,
             ) => FAULT_PROFILES[seed as usize % FAULT_PROFILES.len()],
+            (Self::Moves, _) => moves::fault_profile(seed),
             _ => self,
         }
     }
@@ -297,6 +304,7 @@ impl SeedParams {
         match profile.only_suite() {
             Some(suite) => Self { clients: suite.clients().to_vec(), ..params },
             None if profile == Profile::Growth => params.with_growth(duration_ms),
+            None if profile == Profile::Moves => params.with_moves(duration_ms),
             None => params,
         }
     }
@@ -333,7 +341,8 @@ impl SeedParams {
             | Profile::KafkaTransactions
             | Profile::Events
             | Profile::Schemas
-            | Profile::Growth => params,
+            | Profile::Growth
+            | Profile::Moves => params,
         }
     }
 
@@ -362,7 +371,8 @@ impl SeedParams {
             | Profile::KafkaTransactions
             | Profile::Events
             | Profile::Schemas
-            | Profile::Growth => 2_000,
+            | Profile::Growth
+            | Profile::Moves => 2_000,
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
@@ -488,7 +498,8 @@ impl SeedParams {
             | Profile::KafkaTransactions
             | Profile::Events
             | Profile::Schemas
-            | Profile::Growth => 1,
+            | Profile::Growth
+            | Profile::Moves => 1,
         }
     }
 }
@@ -517,7 +528,8 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
         | Profile::KafkaTransactions
         | Profile::Events
         | Profile::Schemas
-        | Profile::Growth => all.collect(),
+        | Profile::Growth
+        | Profile::Moves => all.collect(),
         Profile::Compaction => all.filter(|name| suits_compaction(name)).collect(),
         Profile::Nemesis | Profile::Groups => KINDS
             .iter()

@@ -2,6 +2,7 @@
 //! finish, reads all data, and runs the checks on the collected evidence.
 
 mod growth;
+mod moves;
 mod restore;
 
 use std::collections::BTreeMap;
@@ -121,6 +122,7 @@ struct Run {
     decisions: Decisions,
     growth_steps: watch::Sender<u32>,
     initial_voters: growth::InitialVoters,
+    moves: moves::MoveLog,
     /// Each client's name and result; the result is `None` while the client is running.
     clients: Vec<(String, ClientResult)>,
 }
@@ -153,6 +155,7 @@ impl Run {
             decisions: Decisions::default(),
             growth_steps: watch::channel(0).0,
             initial_voters: BTreeMap::new(),
+            moves: moves::MoveLog::default(),
             clients: Vec::new(),
         }
     }
@@ -221,6 +224,7 @@ impl Run {
             self.poll_cluster();
             self.check_identity()?;
             self.poll_restore();
+            self.observe_moves();
         }
         if now.is_multiple_of(COMPARE_MS) {
             self.samples.extend(self.cluster.replicas(false));
@@ -452,6 +456,7 @@ impl Run {
             }
             self.step()?;
         }
+        self.finish_moves()?;
         self.converge()?;
         for (name, cell) in &self.clients {
             if let Some(Err(error)) = result_of(cell) {

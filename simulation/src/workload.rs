@@ -16,6 +16,8 @@ mod growth;
 mod kafka;
 mod ledger;
 mod load;
+mod moves;
+mod pipelined;
 mod probe;
 mod produce;
 mod queue_receive;
@@ -173,6 +175,10 @@ pub enum Workload {
     GrownProducer,
     /// A tailing consumer of the topic that is created after shards were added.
     GrownConsumer,
+    /// Moves the partitions of all topics, queues and event stores between shards.
+    PartitionMover,
+    /// Produces on a stream, with many records in flight and without sequence numbers.
+    PipelinedProducer,
 }
 
 impl Workload {
@@ -381,6 +387,8 @@ pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
         Workload::Events => Box::pin(events::run(context)).await,
         Workload::Schemas => Box::pin(schemas::run(context)).await,
         Workload::ShardAdder => Box::pin(growth::run(context)).await?,
+        Workload::PartitionMover => Box::pin(moves::run(context)).await?,
+        Workload::PipelinedProducer => Box::pin(pipelined::run(context)).await,
     }
     Ok(())
 }

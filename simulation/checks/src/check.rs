@@ -29,6 +29,7 @@ mod liveness_during_faults;
 mod log_matching;
 mod memberships;
 mod messages_conserved;
+mod moves_finish;
 mod no_duplicates;
 mod no_phantom;
 mod not_before_its_time;
@@ -76,6 +77,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::all::{ALL, first_violation};
 pub use self::liveness_during_faults::{LIVENESS_DURING_FAULTS, ScenarioRecord};
+pub use self::moves_finish::{MOVES_FINISH, MoveRecord, MovedPartition, PartitionCopy};
 pub use self::one_cluster::{ONE_CLUSTER, Observation};
 pub use self::outages::Outage;
 use crate::history::{FetchedRecord, History, Ms, OpId, PartitionName};
@@ -190,6 +192,8 @@ pub struct RunEnd {
     pub full_disks: Vec<Incident>,
     /// Stops of a node that blocked writes, although the cluster was reported as healthy.
     pub unsafe_stops: Vec<Incident>,
+    /// The partitions that have had a move.
+    pub moved: Vec<MovedPartition>,
 }
 
 /// A violation that was detected while the run was in progress.
@@ -233,6 +237,8 @@ pub struct Evidence {
     pub observations: Vec<(Ms, Observation)>,
     /// The periods in which nodes were down or cut off.
     pub outages: Vec<Outage>,
+    /// The moves of partitions between shards, in the order of their decisions.
+    pub moves: Vec<MoveRecord>,
     /// The record of the scripted fault scenario. Only simulations with the `liveness` profile have
     /// one.
     pub scenario: Option<ScenarioRecord>,

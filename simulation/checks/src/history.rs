@@ -62,6 +62,8 @@ pub struct RecordName {
 pub struct Producer {
     /// Whether the producer's records are stored once, however often they are retried.
     pub idempotent: bool,
+    /// Whether the producer sends all its records on one stream, and never retries.
+    pub is_pipelined: bool,
     /// Distinguishes the producers of one client.
     pub session: u32,
 }

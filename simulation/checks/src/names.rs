@@ -82,6 +82,9 @@ pub const GROWN_TOPIC: (&str, u32) = ("grown", 8);
 /// The queues that are created after shards were added.
 pub const GROWN_QUEUES: [&str; 2] = ["grown-a", "grown-b"];
 
+/// The prefix of topics that probe every shard, and whose partitions therefore must not move.
+pub const EVERY_SHARD_PREFIX: &str = "every-shard";
+
 /// The `delete_retention_ms` of compacted topics.
 pub const DELETE_RETENTION_MS: u64 = 2_000;
 /// Time limit, after the faults and the writes end, for a topic to be fully compacted.

@@ -12,6 +12,7 @@ use super::{DEFAULTS, Fault, FaultKind, pick_victim};
 use crate::check::Incident;
 use crate::cluster::{AdminCommand, Cluster, StopMode, host};
 use crate::history::Ms;
+use crate::workload::EVERY_SHARD_PREFIX;
 
 /// One node restarts, and another one is stopped when health permits it.
 pub const ROLLING_RESTART: FaultKind = FaultKind {
@@ -63,7 +64,7 @@ impl RollingRestart {
         cluster.stop(second, StopMode::Killed);
         cluster.record_event(Some(number), "stopped while healthy", &host(second));
         cluster.operator.command(AdminCommand::WriteToAllShards {
-            topic: format!("rolling-restart-{number}"),
+            topic: format!("{EVERY_SHARD_PREFIX}-{number}"),
             shards: cluster.shards,
             through: cluster.running_nodes().collect(),
         });

@@ -1,8 +1,9 @@
 //! Mixed runs: in half of the seeds of a general profile, the clients are drawn from all features,
 //! so that every pair of features meets under every kind of fault.
 
-use super::{Profile, SeedParams, consumers, settings, suits_compaction};
+use super::{Profile, SeedParams, consumers, moves, settings, suits_compaction};
 use crate::entropy::derive_seed;
+use crate::faults::Scenario;
 use crate::workload::{Suite, Workload};
 
 /// The share of a general profile's seeds that are mixed. The others are longer and have few
@@ -39,7 +40,7 @@ struct Feature {
 /// Returns all features. Those that change how records are stored are the most frequent, and those
 /// that cost the most time or exclude many faults are the least frequent.
 fn features() -> impl Iterator<Item = Feature> {
-    let table: [(&'static str, u64, &'static [Workload]); 18] = [
+    let table: [(&'static str, u64, &'static [Workload]); 19] = [
         ("compaction", 75, Suite::Compaction.clients()),
         ("compression", 75, &[Workload::CodecChanger]),
         ("units", 75, Suite::Units.clients()),
@@ -58,6 +59,7 @@ fn features() -> impl Iterator<Item = Feature> {
         ("ledgers", 40, &super::LEDGER_CLIENTS),
         ("connected-consumers", 30, &consumers::CLIENTS),
         ("growth", 30, Suite::Growth.clients()),
+        ("moves", 75, &moves::CLIENTS),
     ];
     table.into_iter().map(|(name, percent, clients)| Feature { name, percent, clients })
 }
@@ -73,10 +75,15 @@ impl Feature {
         !self.clients.contains(&Workload::ConsumerCounter) || consumers::KINDS.contains(&kind)
     }
 
-    /// Whether the feature can run in a profile.
-    fn suits_profile(&self, profile: Profile) -> bool {
-        // A scenario's time limits assume one data shard. A backup is restored into a cluster with
-        // the initial number of shards.
+    /// Whether the feature can run in a profile, and in its scenario if it has one.
+    fn suits_profile(&self, profile: Profile, scenario: Option<Scenario>) -> bool {
+        if self.clients.contains(&Workload::PartitionMover) {
+            // These scenarios need all data on the shard that they impair.
+            use Scenario::{LeaderWithLearner, SlowRebuild, UnreadableLeader};
+            return !matches!(scenario, Some(LeaderWithLearner | SlowRebuild | UnreadableLeader));
+        }
+        // A scenario's time limits assume that no shard is starting. A backup is restored into a
+        // cluster with the initial number of shards.
         !self.clients.contains(&Workload::ShardAdder)
             || !matches!(profile, Profile::Liveness | Profile::Restore)
     }
@@ -88,17 +95,7 @@ impl SeedParams {
         if !self.draws("mixed", MIXED_PERCENT) {
             return self;
         }
-        // The features include the base workload. Other profiles need their own clients.
-        if self.profile.has_base_workload() {
-            self.clients.clear();
-        }
-        // The subscription, the topic readers and the checks of stored records need records.
-        self.add_missing(&[Workload::IdempotentProducer]);
-        for feature in features() {
-            if self.draws(feature.name, feature.percent) {
-                self.add_feature(&feature);
-            }
-        }
+        self.draw_features(100);
         self.adjust_to_clients();
         if self.profile == Profile::Restore {
             self.work_ms = duration_ms.unwrap_or(RESTORE_WORK_MS);
@@ -109,6 +106,21 @@ impl SeedParams {
         self
     }
 
+    /// Adds random features, each with `percent` of its share of mixed runs.
+    pub(super) fn draw_features(&mut self, percent: u64) {
+        // The features include the base workload. Other profiles need their own clients.
+        if self.profile.has_base_workload() {
+            self.clients.clear();
+        }
+        // The subscription, the topic readers and the checks of stored records need records.
+        self.add_missing(&[Workload::IdempotentProducer]);
+        for feature in features() {
+            if self.draws(feature.name, feature.percent * percent / 100) {
+                self.add_feature(&feature);
+            }
+        }
+    }
+
     fn draws(&self, name: &str, percent: u64) -> bool {
         derive_seed(self.seed, &format!("feature {name}")) % 100 < percent
     }
@@ -117,7 +129,7 @@ impl SeedParams {
     fn add_feature(&mut self, feature: &Feature) {
         let has_faults_left =
             self.kinds.is_empty() || self.kinds.iter().any(|kind| feature.suits_fault(kind));
-        if !has_faults_left || !feature.suits_profile(self.profile) {
+        if !has_faults_left || !feature.suits_profile(self.profile, self.scenario) {
             return;
         }
         self.kinds.retain(|kind| feature.suits_fault(kind));
@@ -128,12 +140,15 @@ impl SeedParams {
     }
 
     /// Adds the workloads that the run lacks. Many use fixed names, and cannot run twice.
-    fn add_missing(&mut self, clients: &[Workload]) {
+    pub(super) fn add_missing(&mut self, clients: &[Workload]) {
         let present = self.clients.clone();
         self.clients.extend(clients.iter().filter(|kind| !present.contains(kind)));
     }
 
-    fn adjust_to_clients(&mut self) {
+    pub(super) fn adjust_to_clients(&mut self) {
+        if self.clients.contains(&Workload::PartitionMover) {
+            self.cluster.shards = self.cluster.shards.max(2);
+        }
         if self.clients.contains(&Workload::StreamWorker) {
             self.broker.queues.receive_bytes_max = settings::receive_bytes_max(self.seed);
             // A stream's leases may end early only if its node has an outage. A removed node that

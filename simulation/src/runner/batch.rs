@@ -149,7 +149,7 @@ fn unreached_states(args: &BatchArgs, totals: &Totals) -> Vec<&'static str> {
     if totals.seeds < COVERAGE_SEEDS_MIN || args.template.profile == "calm" {
         return Vec::new();
     }
-    let states = names::required_states().iter().copied();
+    let states = names::required_states(&args.template.profile, args.template.unmixed).into_iter();
     states.filter(|state| !totals.seen.contains_key(*state)).collect()
 }
 

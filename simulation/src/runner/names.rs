@@ -55,8 +55,13 @@ pub fn profile_of(mutant: &str) -> &'static str {
 /// Returns the events that must occur at least once in a large batch of simulation runs. If one is
 /// missing, the runs tested too little.
 #[must_use]
-pub fn required_states() -> &'static [&'static str] {
-    &["replica became leader", "replica opened with state", "snapshot installed"]
+pub fn required_states(profile: &str, is_unmixed: bool) -> Vec<&'static str> {
+    let mut states =
+        vec!["replica became leader", "replica opened with state", "snapshot installed"];
+    if Profile::ALL.iter().any(|it| it.name() == profile && it.moves_partitions(is_unmixed)) {
+        states.push("partition move committed");
+    }
+    states
 }
 
 /// Returns the invariant that a check verifies.

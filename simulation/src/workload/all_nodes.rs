@@ -55,7 +55,7 @@ pub(super) async fn produce(
 ) -> bool {
     let call = Call::Produce {
         at: at.clone(),
-        producer: Producer { idempotent: false, session: node },
+        producer: Producer { idempotent: false, is_pipelined: false, session: node },
         record: name,
         checksum: crc32c::crc32c(&value),
     };

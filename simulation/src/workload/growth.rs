@@ -12,10 +12,10 @@ use rand::Rng as _;
 
 use super::direct::failure;
 use super::ledger::retry;
-use super::{Context, GROWN_TOPIC, Suite, Workload, units};
+use super::{Context, EVERY_SHARD_PREFIX, GROWN_TOPIC, Suite, Workload, units};
 
 /// The topic that is created after the faults have ended, with one partition for each shard.
-const PROBE_TOPIC: &str = "every-shard";
+const PROBE_TOPIC: &str = EVERY_SHARD_PREFIX;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Adds the shards. After the faults have ended, checks that every shard accepts a write.
@@ -96,7 +96,7 @@ async fn persist<T>(
     retry(step, attempt).await
 }
 
-async fn shard_count(client: &Client) -> Result<u32, Error> {
+pub(super) async fn shard_count(client: &Client) -> Result<u32, Error> {
     let cluster = client.admin().describe_cluster(v1::DescribeClusterRequest {}).await?;
     let highest = cluster.shards.iter().map(|shard| shard.shard).max().filter(|shard| *shard > 0);
     highest.ok_or_else(|| failure(v1::ErrorKind::Unavailable, "the node knows no data shard yet"))

@@ -71,7 +71,7 @@ async fn send_session(
         let (key, value) = record::key_and_value(name, context.sizes, &mut context.rng);
         let call = Call::Produce {
             at: at.clone(),
-            producer: history::Producer { idempotent, session },
+            producer: history::Producer { idempotent, is_pipelined: false, session },
             record: name,
             checksum: crc32c::crc32c(&value),
         };

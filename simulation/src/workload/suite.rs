@@ -203,7 +203,7 @@ impl Workload {
     /// Whether a restore kills and restarts the client.
     #[must_use]
     pub fn is_restartable(self) -> bool {
-        self == Self::CodecChanger
+        matches!(self, Self::CodecChanger | Self::PartitionMover)
             || Suite::RESTARTABLE.iter().any(|suite| suite.clients().contains(&self))
     }
 
@@ -249,6 +249,8 @@ impl Workload {
             | Self::Retention
             | Self::RecordDeleter
             | Self::CodecChanger
+            | Self::PartitionMover
+            | Self::PipelinedProducer
             | Self::OffsetProber
             | Self::QueueSender
             | Self::QueueWorker

@@ -32,6 +32,7 @@ use super::liveness::LIVENESS;
 use super::liveness_during_faults::LIVENESS_DURING_FAULTS;
 use super::log_matching::LOG_MATCHING;
 use super::messages_conserved::MESSAGES_CONSERVED;
+use super::moves_finish::MOVES_FINISH;
 use super::no_duplicates::NO_DUPLICATES;
 use super::no_phantom::NO_PHANTOM;
 use super::not_before_its_time::NOT_BEFORE_ITS_TIME;
@@ -153,6 +154,7 @@ pub const ALL: &[&Check] = &[
     &VALIDATION_EXACT,
     &TRACKING_COMPLETE,
     &CATALOG_LINEARIZABLE,
+    &MOVES_FINISH,
     &FULL_DISKS,
     &SAFE_TO_STOP,
     &LIVENESS_DURING_FAULTS,

@@ -45,7 +45,7 @@ impl Sample {
 
     /// Adds an acknowledged produce.
     pub(super) fn produce(&mut self, number: u64, offset: u64) {
-        let producer = Producer { idempotent: true, session: 0 };
+        let producer = Producer { idempotent: true, is_pipelined: false, session: 0 };
         let call = Call::Produce { at: part(), producer, record: name(number), checksum: 7 };
         self.op(call, OpResponse::Produced { offset: Some(offset) });
     }

@@ -74,7 +74,7 @@ mod tests {
         let record = RecordName { client: 7, number: 0 };
         let call = Call::Produce {
             at: PartitionName { topic: SUBSCRIBED_TOPIC.to_owned(), partition: 0 },
-            producer: Producer { idempotent: true, session: 0 },
+            producer: Producer { idempotent: true, is_pipelined: false, session: 0 },
             record,
             checksum: 1,
         };

@@ -1,7 +1,6 @@
 //! Tests of the shares and the constraints of mixed runs.
 
 use super::*;
-use crate::faults::Scenario;
 use crate::workload::Topics;
 
 const SEEDS: u64 = 1_000;
@@ -96,6 +95,19 @@ fn a_mixed_run_keeps_faults_but_none_that_its_checks_exclude() {
             }
         }
     }
+}
+
+#[test]
+fn moves_has_every_feature_and_restores_on_several_shards() {
+    let runs = runs(Profile::Moves, 200);
+    for feature in features() {
+        assert!(runs.iter().any(|run| has(run, &feature)), "{}", feature.name);
+    }
+    for run in &runs {
+        assert!(run.clients.contains(&Workload::PartitionMover), "seed {}", run.seed);
+        assert!(run.cluster.shards >= 2, "seed {}", run.seed);
+    }
+    assert!(runs.iter().any(|run| run.clients.contains(&Workload::Restorer)));
 }
 
 #[test]

@@ -89,11 +89,14 @@ fn ended_by(evidence: &Evidence, consumer: &Consumer<'_>) -> Ms {
 }
 
 /// Returns when the time limit for a detach last restarted before `at`. Each leader measures a
-/// node's silence itself, and a node that is cut off cannot report that a consumer has left.
-fn limit_restarted(evidence: &Evidence, elections: &[Ms], node: u32, at: Ms) -> Ms {
+/// node's silence itself, also one that gets the queue through a move, and a node that is cut off
+/// cannot report that a consumer has left.
+fn limit_restarted(evidence: &Evidence, elections: &[Ms], consumer: &Consumer<'_>, at: Ms) -> Ms {
+    let Consumer { node, queue, .. } = *consumer;
+    let moves = evidence.moves.iter().filter(|it| it.at.topic == queue && it.from <= at);
     let cuts = evidence.outages.iter().filter(|it| !it.is_down && it.node == node && it.from <= at);
     let elections = elections.iter().copied().filter(|elected| *elected <= at);
-    elections.chain(cuts.map(|outage| outage.until)).max().unwrap_or(0)
+    elections.chain(moves.map(|it| it.until)).chain(cuts.map(|it| it.until)).max().unwrap_or(0)
 }
 
 fn check_removed(evidence: &Evidence) -> Result<(), Violation> {
@@ -104,7 +107,7 @@ fn check_removed(evidence: &Evidence) -> Result<(), Violation> {
     let elections: Vec<Ms> = elections.map(|probe| probe.at).collect();
     for (op, queue, count) in reports(evidence) {
         let may_remain = |(it, ended): &(&Consumer<'_>, &Ms)| {
-            let restarted = limit_restarted(evidence, &elections, it.node, op.returned_at());
+            let restarted = limit_restarted(evidence, &elections, it, op.returned_at());
             let deadline = restarted.max(**ended).saturating_add(DETACHED_WITHIN_MS);
             it.queue == queue && it.attach.invoked <= op.returned_at() && op.invoked < deadline
         };

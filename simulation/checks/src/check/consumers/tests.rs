@@ -1,10 +1,10 @@
 use super::*;
 use crate::check::queues::tests::{Sample, name};
-use crate::check::{Check, Evidence, Outage, Probe, ReplicaEvent};
+use crate::check::{Check, Evidence, MoveRecord, Outage, Probe, ReplicaEvent};
 use crate::history::ConsumerCall::{
     self, Ack, Attach, Cancel, Close, Count, DeleteUnused, Deliver, Evicted, Ping, Send,
 };
-use crate::history::{Call, ClientId, Ms, OpRejection, OpResponse, Outcome};
+use crate::history::{Call, ClientId, Ms, OpRejection, OpResponse, Outcome, PartitionName};
 use crate::names::{DETACHED_WITHIN_MS, SINGLE_ACTIVE};
 
 type Step = (u32, ConsumerCall);
@@ -83,6 +83,21 @@ fn the_consumer_of_a_crashed_node_is_removed_in_time() {
         assert!(!passes(3, 8 + DETACHED_WITHIN_MS));
         assert!(passes(1, 8 + DETACHED_WITHIN_MS), "node 1 is running");
     }
+}
+
+#[test]
+fn only_a_move_of_its_own_queue_delays_the_removal_of_a_consumer() {
+    let passes = |topic: &str, at| {
+        let mut evidence = evidence(&[attach(3, false), (2, Count(queue()))]);
+        let op = &mut evidence.history.ops[1];
+        (op.invoked, op.returned) = (at, Some((at, Outcome::Ok(OpResponse::Consumers(1)))));
+        let at = PartitionName { topic: topic.to_owned(), partition: 0 };
+        evidence.moves.push(MoveRecord { at, from: 100, until: 200 });
+        (CONSUMERS_REMOVED.run)(&evidence).is_ok()
+    };
+    assert!(passes(SINGLE_ACTIVE, 199 + DETACHED_WITHIN_MS));
+    assert!(!passes(SINGLE_ACTIVE, 200 + DETACHED_WITHIN_MS));
+    assert!(!passes("other", 199 + DETACHED_WITHIN_MS));
 }
 
 /// Client 1 receives message 0. After `between`, client 2 receives message 1.

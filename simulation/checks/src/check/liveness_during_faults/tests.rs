@@ -26,7 +26,7 @@ fn evidence(acknowledged: &[Ms]) -> Evidence {
         client: ClientId(WRITER),
         call: Call::Produce {
             at: PartitionName { topic: "t".to_owned(), partition: 0 },
-            producer: Producer { idempotent: false, session: 1 },
+            producer: Producer { idempotent: false, is_pipelined: false, session: 1 },
             record: RecordName { client: WRITER, number },
             checksum: 7,
         },

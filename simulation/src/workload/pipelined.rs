@@ -1,0 +1,109 @@
+//! Produces on a stream without waiting for responses, without retries and without sequence
+//! numbers, so that only the nodes keep the records in order.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join;
+use kontiki_client::{Error, v1};
+use rand::rngs::SmallRng;
+use rand::{Rng as _, SeedableRng as _};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
+use v1::log_client::LogClient;
+use v1::partition_records::Data;
+
+use super::all_nodes::target_partition;
+use super::direct::{self, REQUEST_TIMEOUT, failure};
+use super::{Context, outcome, record};
+use crate::history::{Call, OpId, OpResponse, Outcome, Producer, RecordName};
+
+/// Maximum number of records on one stream.
+const RECORDS_MAX: usize = 60;
+
+/// The operations without a response, by correlation id.
+type Pending = RefCell<BTreeMap<u64, OpId>>;
+
+pub(super) async fn run(mut context: Context) {
+    let mut rng = SmallRng::seed_from_u64(context.rng.random());
+    let (mut number, mut session) = (0, 0);
+    while !context.stopped() {
+        Box::pin(produce_on_stream(&context, &mut rng, session, &mut number)).await;
+        session += 1;
+        context.pause().await;
+    }
+}
+
+async fn produce_on_stream(context: &Context, rng: &mut SmallRng, session: u32, number: &mut u64) {
+    let node = context.direct.random_node(rng);
+    let (requests, outgoing) = mpsc::channel(RECORDS_MAX);
+    let open = async |channel: Channel| {
+        LogClient::new(channel).produce_stream(ReceiverStream::new(outgoing)).await
+    };
+    let Ok(mut responses) = context.direct.call(node, open).await else { return };
+    let (pending, count) = (Pending::default(), rng.random_range(10..=RECORDS_MAX));
+    let send = async {
+        for _ in 0..count {
+            let name = RecordName { client: context.id.0, number: *number };
+            *number += 1;
+            let (op, request) = invoke(context, rng, session, name);
+            pending.borrow_mut().insert(name.number, op);
+            if requests.send(request).await.is_err() {
+                break;
+            }
+            sleep(Duration::from_millis(rng.random_range(1..50))).await;
+        }
+    };
+    let receive = async {
+        for _ in 0..count {
+            let mut response = match timeout(REQUEST_TIMEOUT, responses.message()).await {
+                Ok(Ok(Some(response))) => response,
+                Ok(Err(status)) => return Err(direct::error(&status)),
+                Ok(Ok(None)) | Err(_) => {
+                    return Err(failure(v1::ErrorKind::Unknown, "no response"));
+                }
+            };
+            let op = pending.borrow_mut().remove(&response.correlation_id);
+            let result = response.results.pop().expect("one result per requested partition");
+            let offset = result.offset_known.then_some(result.base_offset);
+            let done =
+                result.error.map_or(Ok(OpResponse::Produced { offset }), |it| Err(it.into()));
+            context.complete(op.expect("each request has one response"), outcome(done));
+        }
+        Ok::<(), Error>(())
+    };
+    if let ((), Err(error)) = join(send, receive).await {
+        context.direct.evict_if_broken(node, &error);
+        for op in pending.take().into_values() {
+            context.complete(op, Outcome::Unknown(error.to_string()));
+        }
+    }
+}
+
+/// Records the start of a write, and returns its request.
+fn invoke(
+    context: &Context,
+    rng: &mut SmallRng,
+    session: u32,
+    name: RecordName,
+) -> (OpId, v1::ProduceRequest) {
+    let (at, value) = (target_partition(context), record::padded(name, 0, rng));
+    let op = context.invoke(Call::Produce {
+        at: at.clone(),
+        producer: Producer { idempotent: false, is_pipelined: true, session },
+        record: name,
+        checksum: crc32c::crc32c(&value),
+    });
+    let records = vec![v1::Record { value: Some(value), ..v1::Record::default() }];
+    let data = Some(Data::Records(v1::RecordSet { records, ..v1::RecordSet::default() }));
+    let request = v1::ProduceRequest {
+        correlation_id: name.number,
+        timeout_ms: 3_000,
+        partitions: vec![v1::PartitionRecords { topic: at.topic, partition: at.partition, data }],
+        ..v1::ProduceRequest::default()
+    };
+    (op, request)
+}
