@@ -3,6 +3,7 @@
 //! A restore expects one consistent cut, and the restored cluster would not correct these
 //! differences itself. Where a choice remains, a repair prefers a duplicate to a loss.
 //!
+//! * `moves`: partitions with copies on several shards, or on another than the catalog names
 //! * `topics`: a catalog that is older or newer than the data shards, or lost
 //! * `transactions`: parts that their coordinator does not know
 //! * `lost`: batches without an intact copy
@@ -10,6 +11,7 @@
 //! * `positions`: offsets and transfer sequences that are ahead of the shard that they refer to
 
 mod lost;
+mod moves;
 mod partitions;
 mod positions;
 mod topics;
@@ -71,7 +73,10 @@ impl ClusterState {
 
     /// Makes all repairs, and describes them in `notes`. Returns the offsets of the lost batches.
     pub fn repair(&mut self, notes: &mut Vec<String>) -> Result<Vec<LostRange>, Error> {
-        let adopted = topics::reconcile(self, notes)?;
+        // The other repairs expect one copy of each partition, and take a frozen one for deleted.
+        let deleted = moves::select_copies(self, notes)?;
+        let adopted = topics::reconcile(self, &deleted, notes)?;
+        moves::record_moves(self)?;
         // Finishing a transaction appends records and commits offsets, so it precedes the rest.
         transactions::finish_parts(&mut self.shards, notes)?;
         let mut lost = Vec::new();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kontiki_state::Stamp;
 use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::partition::moves::Step;
 use kontiki_state::partition::{self, PartitionState};
 use kontiki_state::shard::{Command, Effects, Outcome, Reply, ShardMachine, decode_outcome};
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
@@ -118,6 +119,17 @@ impl ShardState {
 
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionId, &PartitionState)> {
         self.machine.partitions().into_iter().flat_map(|partitions| partitions.iter())
+    }
+
+    /// Opens a partition's copy, or reduces it to a marker. A shard whose feature level predates
+    /// moves refuses this, but then its copy is an ordinary live partition.
+    pub fn finish_move(&mut self, id: PartitionId, number: u64, keeps: bool) -> Result<(), Error> {
+        let step = || Step::Finish { keeps, limit: DELETE_ROWS };
+        while let Ok(Reply::Partition(partition::Reply::PartitionDeleted { remaining: 1.. })) =
+            self.execute(partition::Command::Move { partition: id, number, step: step() })?
+        {
+        }
+        Ok(())
     }
 
     /// Removes partitions together with their deletion markers, so that they can be created again.

@@ -1,5 +1,7 @@
 //! Tests of the repairs, on state machines that stop at different points.
 
+mod moves;
+
 use bytes::Bytes;
 use kontiki_state::catalog::{self, CreateTopic, FeatureLevel, Topic};
 use kontiki_state::group::{self, GroupKind, PartitionCommit, SaveGroup, TopicPartition};

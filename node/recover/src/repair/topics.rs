@@ -17,9 +17,11 @@ use crate::Error;
 /// A partition as a data shard stores it.
 type StoredPartition<'a> = (PartitionPlacement, &'a PartitionState);
 
-/// Returns the partitions that were added to the catalog.
+/// Returns the partitions that were added to the catalog. `known_deleted` has the partitions whose
+/// deletion may have been recorded only by a former host.
 pub(super) fn reconcile(
     cluster: &mut ClusterState,
+    known_deleted: &BTreeSet<PartitionId>,
     notes: &mut Vec<String>,
 ) -> Result<BTreeSet<PartitionId>, Error> {
     remove_purged(cluster)?;
@@ -42,7 +44,7 @@ pub(super) fn reconcile(
         let has_new_settings = take_newest_settings(catalog, &mut topic, &stored);
         let kind = if topic.queue.is_some() { "queue" } else { "topic" };
         let name = format!("{kind} {:?}", topic.name);
-        if stored.iter().any(|(_, state)| !state.is_live()) {
+        if stored.iter().any(|(at, it)| !it.is_live() || known_deleted.contains(&at.partition)) {
             deleted.push(id);
             notes.extend(known.map(|_| format!("{name} is deleted, as its shards had recorded")));
         } else if known.is_none() {
@@ -122,6 +124,7 @@ fn unnamed_topic(catalog: &Catalog, id: TopicId, stored: &PartitionState) -> Top
         request: None,
         queue: None,
         eras: None,
+        moves: BTreeMap::new(),
     }
 }
 
