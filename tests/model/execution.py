@@ -10,6 +10,7 @@ import consumers  # noqa: F401 (registers operations)
 import events
 import exchanges  # noqa: F401 (registers operations)
 import feeds
+import moves  # noqa: F401 (registers operations)
 import offsets
 import projector
 import queue_readers
@@ -40,7 +41,7 @@ def allow_cleanup(world: World) -> None:
 
 
 def is_fault(step: Step) -> bool:
-    return "faults" in OPERATIONS[step.name].areas
+    return "faults" in OPERATIONS[step.name].areas or step.name == "move"
 
 
 def settle(world: World) -> None:

@@ -44,7 +44,8 @@ MUTANTS = (
 
 def plan_for(mutant: Mutant, seed: int) -> list[Step]:
     areas = {area for it in OPERATIONS.values() for area in it.areas}
-    return draw_plan(Draw(seed, frozenset(areas - set(mutant.areas.split()))), STEPS)
+    without = (areas - set(mutant.areas.split())) | {"move"}
+    return draw_plan(Draw(seed, frozenset(without)), STEPS)
 
 
 def seeds_for(mutant: Mutant) -> Iterator[int]:

@@ -28,6 +28,7 @@ class Draw:
     """The random choices of one plan."""
 
     def __init__(self, seed: int, without: frozenset[str]) -> None:
+        self.seed = seed
         self.random = random.Random(seed)
         self.without = without
         self.areas: set[str] = set()
@@ -80,6 +81,8 @@ class Operation:
     draw: Callable[[Draw], Arguments]
     # The number of times that a plan starts with it.
     initial: int
+    # The probability that it is inserted after a step, independently of the weights.
+    inserted: float
 
 
 OPERATIONS: dict[str, Operation] = {}
@@ -87,13 +90,19 @@ F = TypeVar("F", bound=Callable[..., None])
 
 
 def operation(
-    areas: str, weight: float, draw: Callable[[Draw], Arguments], initial: int = 0
+    areas: str,
+    weight: float,
+    draw: Callable[[Draw], Arguments],
+    initial: int = 0,
+    inserted: float = 0,
 ) -> Callable[[F], F]:
     """Registers an operation for the plans that have all of `areas`."""
 
     def register(run: F) -> F:
         needed = frozenset(areas.split())
-        OPERATIONS[run.__name__] = Operation(run, needed, weight, draw, initial)
+        OPERATIONS[run.__name__] = Operation(
+            run, needed, weight, draw, initial, inserted
+        )
         return run
 
     return register
@@ -127,7 +136,7 @@ def draw_plan(draw: Draw, length: int) -> list[Step]:
     weights = {
         name: it.weight
         for name, it in sorted(OPERATIONS.items())
-        if it.areas <= draw.areas and draw.allows(name)
+        if it.weight and it.areas <= draw.areas and draw.allows(name)
     }
     names = [name for name in weights for _ in range(OPERATIONS[name].initial)]
     names += [draw.weighted(weights) for _ in range(length)]
@@ -137,4 +146,18 @@ def draw_plan(draw: Draw, length: int) -> list[Step]:
             steps.append(Step(name, OPERATIONS[name].draw(draw)))
         except Omitted:
             continue
-    return steps
+    return with_insertions(draw, steps)
+
+
+def with_insertions(draw: Draw, steps: list[Step]) -> list[Step]:
+    """Adds operations from their own random stream, so that they change no others."""
+    draw.random = random.Random(f"insertions {draw.seed}")
+    inserted = {name: it for name, it in sorted(OPERATIONS.items()) if it.inserted}
+    has_objects = bool(draw.areas & {"topics", "queues", "events"})
+    result = []
+    for step in steps:
+        result.append(step)
+        for name, it in inserted.items():
+            if draw.chance(it.inserted, name) and has_objects:
+                result.append(Step(name, it.draw(draw)))
+    return result
