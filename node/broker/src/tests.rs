@@ -55,6 +55,8 @@ mod logins;
 mod lookups;
 mod lost_responses;
 mod metrics;
+mod moves;
+mod moves_services;
 mod names;
 mod node;
 mod parking;

@@ -132,6 +132,8 @@ fn observe_partitions(
     // Read the rows without the catalog's lock.
     for (id, PartitionRef { index, .. }, shard, name, settings) in led {
         let (view, space) = shard.view();
+        let state = partition::read::partition(view.as_ref(), space, id);
+        let Some(state) = state.ok().flatten().filter(|state| !state.is_moving()) else { continue };
         if let Some(settings) = settings {
             let Ok(Some(state)) = queue::read::queue(view.as_ref(), space, id) else { continue };
             let (messages, bytes) = state.limit_usage(&settings);
@@ -142,7 +144,7 @@ fn observe_partitions(
                 let max = u64::try_from(max).unwrap_or(0);
                 survey.observe(limit, format_args!("queue {name:?}"), used, max);
             }
-        } else if let Ok(Some(state)) = partition::read::partition(view.as_ref(), space, id) {
+        } else {
             let (limit, used) = (Limit::PartitionTransactions, state.open_transactions().len());
             let max = OPEN_MAX as u64;
             survey.observe(limit, format_args!("partition {name}/{index}"), used as u64, max);

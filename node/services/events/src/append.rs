@@ -142,11 +142,11 @@ impl Events {
         Ok(bytes)
     }
 
-    /// Passes appends to the store's leader, and repeats those that a leader change interrupts.
-    /// Their ids make that safe.
+    /// Passes appends to the store's leader, and repeats those that a leader change or a move
+    /// interrupts. Their ids make that safe.
     async fn submit(
         &self,
-        location: PartitionLocation,
+        mut location: PartitionLocation,
         mut appends: Vec<Append>,
         unit: Option<TransactionId>,
     ) -> Results {
@@ -164,13 +164,19 @@ impl Events {
         let mut needs_check = results.iter().any(is_unchecked);
         // Every append to a stream with rules needs one check, which is no reason to back off.
         let mut is_due = needs_check;
+        let mut has_moved = results.iter().any(is_moved);
         loop {
             let is_repeated = |index: &usize| should_retry(&all.list[*index], &results[*index]);
             let repeated: Vec<usize> = (0..results.len()).filter(is_repeated).collect();
-            let is_final = repeated.is_empty() || self.node.is_stopping();
+            // Only its coordinator can commit a unit, which must be planned again after a move.
+            let is_final =
+                repeated.is_empty() || self.node.is_stopping() || (has_moved && unit.is_some());
             if is_final || !(is_due || self.node.backoff().wait_before(deadline).await) {
                 results.iter_mut().filter_map(|it| it.as_mut().err()).for_each(explain_unknown);
                 return results;
+            }
+            if unit.is_none() {
+                location.shard = self.node.shard_of(location.partition, location.shard);
             }
             let list = repeated.iter().map(|index| all.list[*index].clone()).collect();
             let appends = Appends { list, ..all };
@@ -180,6 +186,7 @@ impl Events {
                 self.send(location.shard, appends, deadline).await
             };
             (needs_check, is_due) = (needs_check || again.iter().any(is_unchecked), false);
+            has_moved = again.iter().any(is_moved);
             for (index, result) in repeated.into_iter().zip(again) {
                 results[index] = after_retry(&results[index], result);
             }
@@ -197,6 +204,10 @@ fn merge(refusals: Vec<Option<Error>>, results: Results) -> Results {
         refusal.map_or_else(|| results.next().unwrap_or_else(missing), Err)
     };
     refusals.into_iter().map(result).collect()
+}
+
+fn is_moved(result: &AppendResult) -> bool {
+    result.as_ref().is_err_and(Error::is_moved)
 }
 
 fn should_retry(append: &Append, result: &AppendResult) -> bool {

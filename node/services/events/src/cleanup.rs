@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kontiki_shards::{Kind, LedPartitions, while_leader};
-use kontiki_storage::id::PartitionId;
+use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
 use self::store::{Cursors, Store};
@@ -26,7 +26,7 @@ const RESCAN_INTERVAL: Duration = Duration::from_secs(600);
 /// Runs rounds of cleanup, without a pause while due work remains. Never returns.
 pub(crate) async fn run(service: &Events) {
     let mut stores = LedPartitions::new(|topic| topic.settings().event_store);
-    let mut cursors: BTreeMap<PartitionId, Cursors> = BTreeMap::new();
+    let mut cursors: BTreeMap<(ShardId, PartitionId), Cursors> = BTreeMap::new();
     let (mut rescan_at, mut has_more) = (Instant::now() + RESCAN_INTERVAL, false);
     loop {
         if !std::mem::take(&mut has_more) {
@@ -38,9 +38,11 @@ pub(crate) async fn run(service: &Events) {
         }
         for (replica, partition) in stores.list(&service.node) {
             let store = Store { service, replica: &replica, partition };
-            let round = Box::pin(store.clean(cursors.entry(partition).or_default()));
+            let key = (replica.id(), partition);
+            let round = Box::pin(store.clean(cursors.entry(key).or_default()));
             match while_leader(&replica, round).await.unwrap_or(Ok(false)) {
                 Ok(more) => has_more |= more,
+                Err(error) if error.is_moved() => drop(cursors.remove(&key)),
                 // Leader changes, new limits and deleted stores interrupt a round. A damaged batch
                 // is logged once, when it is found.
                 Err(error)

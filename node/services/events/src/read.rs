@@ -119,7 +119,7 @@ impl Events {
         let wait_ms = if omits_events { 0 } else { wait_ms };
         let request = ReadEvents(query, wait_ms);
         let deadline = self.node.default_deadline() + wait;
-        let (summary, payloads) = self.node.read_shard(location.shard, request, deadline).await?;
+        let (summary, payloads) = self.node.read_partition(location, request, deadline).await?;
         query::decode_page(summary, payloads)
     }
 

@@ -14,6 +14,7 @@ use kontiki_shards::wire::{Response, call};
 use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, ProposeOptions, Routing};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::events::read::EventIndex;
+use kontiki_state::partition::read;
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
@@ -28,7 +29,7 @@ pub use self::plan::Plan;
 pub async fn request(node: &Node, at: PartitionLocation, offset: u64) -> Result<Skipped, Error> {
     node.check_level(check_level)?;
     let request = call::SkipDamaged(at.partition.0, offset);
-    Ok(node.read_shard(at.shard, request, node.default_deadline()).await?.0)
+    Ok(node.read_partition(at, request, node.default_deadline()).await?.0)
 }
 
 /// Handles a [`request`] on the leader.
@@ -49,6 +50,7 @@ pub async fn serve(
         EventIndex { view, keys: IndexKeys { space, partition } }.batch(offset)
     };
     let Some(batch) = reading.read_confirmed(find).await? else {
+        reading.check_hosted([partition]).await?;
         return Err(not_lost(offset, "is in no stored batch"));
     };
     match reading.batch(batch.clone()).await {
@@ -60,6 +62,9 @@ pub async fn serve(
     let (node, replica) = (Arc::clone(reading.node), reading.replica.clone());
     let task = tokio::spawn(async move {
         let (view, space) = (replica.snapshot_view(), replica.view().1);
+        if read::partition(view.as_ref(), space, partition)?.is_some_and(|it| it.is_moving()) {
+            return Err(Error::moved());
+        }
         let plan = || Plan::new(view.as_ref(), space, partition, &batch);
         let Plan { commands, records, .. } = kontiki_storage::blocking::run(plan)?;
         for (command, payloads) in commands {

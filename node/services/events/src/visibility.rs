@@ -3,7 +3,7 @@
 
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult};
 use kontiki_shards::wire::{Request, Response, decode, encode};
-use kontiki_shards::{Error, Kind, peer_requests};
+use kontiki_shards::{Error, Kind, PartitionLocation, peer_requests};
 use kontiki_state::catalog::{Catalog, FeatureLevel};
 use kontiki_state::model_mutant::ModelMutant;
 use kontiki_state::partition::events::read::EventIndex;
@@ -11,7 +11,7 @@ use kontiki_state::partition::events::{EventRow, StreamRow};
 use kontiki_state::partition::{PartitionState, read};
 use kontiki_state::shard;
 use kontiki_storage::View;
-use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_storage::id::PartitionId;
 use kontiki_storage::key::Space;
 use kontiki_storage::key::index::IndexKeys;
 use minicbor::{Decode, Encode};
@@ -125,16 +125,17 @@ impl Events {
         if self.node.feature_level() < FeatureLevel::EVENT_VISIBILITY {
             return Ok(all(Visibility::Visible(None)));
         }
-        let (shard, partition) = match self.node.catalog.look_up(|it| locate(it, store)) {
+        let location = match self.node.catalog.look_up(|it| locate(it, store)) {
             Err(error) if error.kind == Kind::NotFound => return Ok(all(Visibility::Deleted)),
             located => located?,
         };
         let (mut result, mut rest) = (Visibilities::default(), keys);
         loop {
             let (own, later) = rest.split_at(rest.len().min(KEYS_MAX));
-            let request = ReadVisibility(Query { partition: partition.0, keys: own.to_vec() });
+            let request =
+                ReadVisibility(Query { partition: location.partition.0, keys: own.to_vec() });
             let deadline = self.node.default_deadline();
-            let (found, _) = self.node.read_shard(shard, request, deadline).await?;
+            let (found, _) = self.node.read_partition(location, request, deadline).await?;
             result.head = found.head;
             result.events.extend(found.events);
             if later.is_empty() {
@@ -154,12 +155,17 @@ impl Events {
     ) -> Result<ReadOutput, Error> {
         let query: Query = decode(request)?;
         let partition = PartitionId(query.partition);
-        let read_rows = |view: &dyn View, space: Space| -> StorageResult<Option<Visibilities>> {
+        let read_rows = |view: &dyn View, space: Space| -> StorageResult<Result<_, Error>> {
             let state = read::partition(view, space, partition)?;
-            let Some(state) = state.filter(PartitionState::is_live) else { return Ok(None) };
+            if state.as_ref().is_some_and(PartitionState::is_moving) {
+                return Ok(Err(Error::moved()));
+            }
+            let Some(state) = state.filter(PartitionState::is_live) else {
+                return Ok(Err(Error::not_ready()));
+            };
             // A row that is not restored yet must not be taken for a deleted event.
             if shard::is_restoring(view, space)? {
-                return Ok(None);
+                return Ok(Err(Error::not_ready()));
             }
             let index = EventIndex { view, keys: IndexKeys { space, partition } };
             let (now_ms, mut events) = (reading.node.time_ms(), Vec::new());
@@ -168,18 +174,22 @@ impl Events {
                 let stored = index.event(&key.stream, key.revision)?;
                 events.push(key.visibility(stream, stored, now_ms));
             }
-            Ok(Some(Visibilities { head: state.log_end_offset.0, events }))
+            Ok(Ok(Visibilities { head: state.log_end_offset.0, events }))
         };
-        let found = reading.read_confirmed(read_rows).await?.ok_or_else(Error::not_ready)?;
+        let found = reading.read_confirmed(read_rows).await??;
+        // A row that a move has just removed must not be taken for a deleted event.
+        reading.check_hosted([partition]).await?;
         Ok(Response::Events(encode(&found)).into())
     }
 }
 
 /// Finds a store. Unlike [`Events::locate`], it does not create the default store again.
-fn locate(catalog: &Catalog, store: &str) -> Result<(ShardId, PartitionId), Error> {
+fn locate(catalog: &Catalog, store: &str) -> Result<PartitionLocation, Error> {
     let topic = catalog.topic_named(store).filter(|topic| topic.settings().event_store);
-    match topic.and_then(|topic| topic.partitions.first()) {
-        Some(at) => Ok((at.shard, at.partition)),
+    match topic.and_then(|topic| Some((topic.topic, topic.partitions.first()?))) {
+        Some((topic, at)) => {
+            Ok(PartitionLocation { topic, partition: at.partition, shard: at.shard })
+        }
         None if catalog.is_restoring() => Err(Error::not_ready()),
         None => Err(Error::unknown_topic(store)),
     }

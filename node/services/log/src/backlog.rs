@@ -54,8 +54,9 @@ struct Page {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct LogVersion {
     partition: PartitionId,
-    /// A deposed leader can read rows while a range copy replaces them.
-    term: u64,
+    /// The leader epoch. A deposed leader can read rows while a range copy replaces them, and a
+    /// former host while they are removed.
+    epoch: u64,
     /// The progress of compaction. A removal that leaves it unchanged makes a count too high.
     compaction: Option<(Offset, Offset, u64)>,
     /// The removals of an event store, whose cleanup has no sweeps.
@@ -111,8 +112,8 @@ impl<'a> Counter<'a> {
         let compaction =
             state.compaction.as_ref().map(|it| (it.compacted_to, it.dirty_from, it.clean_bytes));
         let removals = if state.settings.event_store { self.removals(id)? } else { 0 };
-        let term = self.replica.role().term;
-        let log = LogVersion { partition: id, term, compaction, removals };
+        let epoch = state.epoch(self.replica.role().term);
+        let log = LogVersion { partition: id, epoch, compaction, removals };
         self.rows_left = self.rows_left.max(COUNT_ROWS_MIN);
         let (mut total, mut started) = (Backlog::default(), Instant::now());
         while next < dense_from && self.rows_left > 0 {

@@ -128,7 +128,8 @@ impl Scheduler {
                 let partition = replica.partition;
                 let has_failed = match Box::pin(sweep::run(&replica, &metrics, throttle)).await {
                     Ok(()) => false,
-                    // A leader change, a deleted topic or a changed policy is not a failure.
+                    // A leader change, a move, a deleted topic or a changed policy is no failure.
+                    Err(error) if error.is_moved() => false,
                     Err(_) if matches!(replica.state().await, Ok(None)) => false,
                     Err(error) => {
                         // A damaged batch is logged once, when it is found.

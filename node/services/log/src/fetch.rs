@@ -58,7 +58,7 @@ pub struct FetchedRecords {
     pub last_stable_offset: u64,
     /// Offset of the oldest retained record.
     pub log_start_offset: u64,
-    /// The partition's leader epoch, which is the Raft term of its shard.
+    /// The partition's leader epoch: its shard's Raft term, plus a base that grows with each move.
     pub leader_epoch: u64,
     /// Whole batches in order, with their offsets and leader epochs set. The first one may start
     /// before the requested offset. Compaction leaves gaps before, between and inside batches.

@@ -19,6 +19,7 @@ mod compaction;
 pub mod fetch;
 mod isolation;
 mod metrics;
+mod moves;
 pub mod offsets;
 pub mod produce;
 mod producer_state;

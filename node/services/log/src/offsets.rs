@@ -82,8 +82,8 @@ pub struct FoundOffset {
     /// The offset and, for a lookup by time, the record's timestamp. `None` if no record is recent
     /// enough.
     pub offset: Option<(u64, Option<i64>)>,
-    /// The current leader epoch (the shard's Raft term). For a lookup by leader epoch, it is the
-    /// epoch that was found instead.
+    /// The current leader epoch (the shard's Raft term, plus a base that grows with each move). For
+    /// a lookup by leader epoch, it is the epoch that was found instead.
     pub leader_epoch: u64,
     /// The last stable offset, if an open transaction keeps it below the high watermark.
     pub last_stable_offset: Option<u64>,
@@ -177,7 +177,9 @@ impl Log {
             let (view, space) = self.node.raft.shard(location.shard)?.view();
             read::partition(view.as_ref(), space, location.partition).ok()?
         });
-        state.is_some_and(|state| state.has_epoch_at(Offset(position), epoch.into()))
+        state.is_some_and(|state| {
+            !state.is_moving() && state.has_epoch_at(Offset(position), epoch.into())
+        })
     }
 
     pub(crate) async fn list_offsets_until(

@@ -44,7 +44,7 @@ impl Log {
     /// Returns the producers that a partition tracks, sorted by id.
     ///
     /// # Errors
-    /// The partition does not exist, or another node leads it.
+    /// The partition does not exist or is moving, or another node leads it.
     pub async fn describe_producers(
         &self,
         topic: &str,
@@ -65,6 +65,10 @@ impl Log {
             })
             .await
             .map_err(with_partition)?;
+        if state.as_ref().is_some_and(PartitionState::is_moving) {
+            return Err(with_partition(Error::moved()));
+        }
+        reading.check_hosted([location.partition]).await.map_err(with_partition)?;
         let open = state.as_ref().map(PartitionState::open_transactions).unwrap_or_default();
         Ok(producers.iter().map(|(id, state)| ProducerInfo::new(*id, state, open)).collect())
     }

@@ -11,7 +11,7 @@ use kontiki_shards::{Error, Node, Routing};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
-use crate::Log;
+use crate::{Log, moves};
 
 /// The batches fetched from one partition, with the partition's offsets.
 #[derive(Debug, Clone)]
@@ -112,8 +112,20 @@ impl Log {
         Ok(parts.into_iter().map(outcome).collect())
     }
 
-    /// Looks up offsets on the leader of a shard. Returns one result per query.
+    /// Looks up offsets on the leader of a shard, or wherever their partitions have moved from
+    /// there. Returns one result per query.
     pub(crate) async fn read_offsets(
+        &self,
+        shard: ShardId,
+        queries: Vec<(PartitionId, OffsetSpec)>,
+        deadline: Instant,
+        routing: Routing,
+    ) -> Result<Vec<Result<wire::Found, Error>>, Error> {
+        let read = |shard, queries| self.read_offsets_on(shard, queries, deadline, routing);
+        moves::follow(&self.node, shard, &queries, deadline, read).await
+    }
+
+    async fn read_offsets_on(
         &self,
         shard: ShardId,
         queries: Vec<(PartitionId, OffsetSpec)>,

@@ -23,7 +23,7 @@ mod wire;
 use std::sync::Arc;
 
 use kontiki_events::event::STREAM_BYTES_MAX;
-use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_shards::{Backoff, Code, Error, Kind, Node};
 use kontiki_state::catalog::FeatureLevel;
 pub use kontiki_state::queue::tracking::{Step, StepKind};
 use tokio::sync::Semaphore;
@@ -37,6 +37,8 @@ pub use self::report::{
 use self::search::Search;
 
 const RETRY_AFTER_MS: u32 = 200;
+/// The delays before a search is repeated because a partition is moving.
+const MOVE_BACKOFF: Backoff = Backoff::from_millis(20, 500);
 
 /// The tracking service of a node.
 pub struct Tracking {
@@ -64,7 +66,18 @@ impl Tracking {
         Box::pin(self.node.ensure_current_catalog(self.node.default_deadline())).await?;
         self.node.check_level(check_level)?;
 
-        let mut search = Search::new(&self.node, visible);
+        let (deadline, mut backoff) = (self.node.default_deadline(), MOVE_BACKOFF);
+        loop {
+            let search = Search::new(&self.node, visible);
+            let (report, has_met_move) = Self::search(search, query).await?;
+            if !has_met_move || !backoff.wait_before(deadline).await {
+                return Ok(report);
+            }
+        }
+    }
+
+    /// Runs one search. Also returns whether a moving partition made it incomplete.
+    async fn search(mut search: Search<'_>, query: &Query) -> Result<(Report, bool), Error> {
         let texts = id::spellings(&query.id);
         let mut records = Box::pin(records::find(&mut search, query, &texts)).await?;
         let aliases = records.iter().map(Located::id).chain(texts.iter().cloned()).collect();
@@ -79,7 +92,8 @@ impl Tracking {
         }
         let records = Box::pin(records::with_readers(&mut search, records)).await;
         messages::warn_of_untracked_feeds(&mut search, &records);
-        Ok(Report { messages, records, warnings: search.into_warnings() })
+        let has_met_move = search.has_met_move;
+        Ok((Report { messages, records, warnings: search.into_warnings() }, has_met_move))
     }
 }
 

@@ -161,9 +161,9 @@ fn locate(search: &mut Search<'_>, mut found: Vec<FoundRecord>) -> Vec<Located> 
             one;
         let known = search.node.catalog.read(|catalog| {
             let at = catalog.partition(PartitionId(id))?;
-            Some((at.topic.0, at.index, catalog.topic(at.topic)?.name.clone()))
+            Some((at.topic.0, at.index, Some(at.shard.0), catalog.topic(at.topic)?.name.clone()))
         });
-        let Some((topic, number, name)) = known else { continue };
+        let Some((topic, number, shard, name)) = known else { continue };
         let record = TrackedRecord {
             topic: name,
             partition: number,
@@ -173,7 +173,7 @@ fn locate(search: &mut Search<'_>, mut found: Vec<FoundRecord>) -> Vec<Located> 
             stream,
             readers: Vec::new(),
         };
-        let located = Located { partition: ReadPartition { id, topic, number }, record };
+        let located = Located { partition: ReadPartition { id, topic, number, shard }, record };
         if is_aborted {
             search.warn(format!(
                 "record {} belongs to an aborted transaction, so readers of committed records \

@@ -21,13 +21,15 @@ pub(crate) struct Search<'a> {
     /// The error of the first shard that failed.
     failure: Option<Error>,
     warnings: Vec<String>,
+    /// Whether a shard has refused a query because a partition is moving.
+    pub(crate) has_met_move: bool,
 }
 
 impl<'a> Search<'a> {
     pub(crate) fn new(node: &'a Node, visible: &'a Visibility) -> Self {
         let deadline = node.default_deadline().min(Instant::now() + SEARCH_TIMEOUT);
         let (unavailable, warnings) = (BTreeSet::new(), Vec::new());
-        Self { node, visible, deadline, unavailable, failure: None, warnings }
+        Self { node, visible, deadline, unavailable, failure: None, warnings, has_met_move: false }
     }
 
     /// Adds a warning, unless the report has it already.
@@ -67,6 +69,7 @@ impl<'a> Search<'a> {
                     all.is_truncated |= found.is_truncated;
                 }
                 Err(error) => {
+                    self.has_met_move |= error.is_moved();
                     self.unavailable.insert(shard);
                     self.failure.get_or_insert(error);
                 }

@@ -1,6 +1,7 @@
 //! The requests of Kafka's transactional producers. Any node can serve them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,24 +108,61 @@ impl Transactions {
         if errors.iter().any(Option::is_some) {
             return Ok(errors);
         }
-        let mut participants = Vec::with_capacity(by_shard.len());
-        for &shard in by_shard.keys() {
-            participants.push(Participant { shard, has_outputs: true, has_inputs: false });
-        }
+        let participants = by_shard.keys().copied().map(output_participant).collect();
         let named = named.into_iter().collect();
         let row = self.enlist(name, producer, true, participants, named).await?;
-        let is_new_epoch = matches!(row.origin, Origin::Kafka { reuses_epoch: false, .. });
-        let mut stages = Vec::with_capacity(by_shard.len());
-        for (shard, partitions) in by_shard {
-            let opens = partitions.into_iter().map(|partition| Write::Open {
-                partition,
-                producer,
-                is_new_epoch,
-            });
-            stages.push(self.stage(&row, shard, opens.collect()));
-        }
-        try_join_all(stages).await?;
+        Box::pin(self.open_partitions(name, producer, row, by_shard)).await?;
         Ok(errors)
+    }
+
+    /// Lets the producer append to partitions in the transaction `row`, which lists their shards.
+    /// Waits for a moving partition, and adds its new shard to the same transaction.
+    async fn open_partitions(
+        &self,
+        name: &str,
+        producer: ProducerIdentity,
+        mut row: Transaction,
+        mut by_shard: BTreeMap<ShardId, BTreeSet<PartitionId>>,
+    ) -> Result<(), Error> {
+        let is_new_epoch = matches!(row.origin, Origin::Kafka { reuses_epoch: false, .. });
+        let (id, deadline) = (row.id, self.node.default_deadline());
+        loop {
+            let mut stages = Vec::with_capacity(by_shard.len());
+            for (shard, partitions) in take(&mut by_shard) {
+                let open = |&partition| Write::Open { partition, producer, is_new_epoch };
+                let staged = self.stage(&row, shard, partitions.iter().map(open).collect());
+                stages.push(async move {
+                    match staged.await {
+                        Err(error) if error.is_moved() => Ok(Some((shard, partitions))),
+                        staged => staged.map(|()| None),
+                    }
+                });
+            }
+            let refused: Vec<_> = try_join_all(stages).await?.into_iter().flatten().collect();
+            if refused.is_empty() {
+                return Ok(());
+            }
+            if !self.pause_for_move(deadline).await {
+                return Err(Error::moved());
+            }
+            for (shard, partitions) in refused {
+                for id in partitions {
+                    by_shard.entry(self.node.shard_of(id, shard)).or_default().insert(id);
+                }
+            }
+            let is_listed =
+                |shard| row.participants.iter().any(|it| it.shard == shard && it.has_outputs);
+            let added = by_shard.keys().copied().filter(|shard| !is_listed(*shard));
+            let added: Vec<_> = added.map(output_participant).collect();
+            if !added.is_empty() {
+                row = self.enlist(name, producer, false, added, Vec::new()).await?;
+            }
+            // The producer has ended the transaction meanwhile, so this request is outdated.
+            if row.id != id {
+                let subject = format!("transactional id {name:?}");
+                return Err(rejection_error(TransactionRejection::Contended(subject)));
+            }
+        }
     }
 
     /// Kafka's `AddOffsetsToTxn`: begins a transaction if none is open, and adds a group's shard.
@@ -417,6 +455,10 @@ fn commit_error(error: Error, id: TransactionId, elapsed: Duration) -> Error {
 
 fn has_oversized_metadata(result: &Result<(), Error>) -> bool {
     result.as_ref().is_err_and(|error| error.code == Code::OFFSET_METADATA)
+}
+
+fn output_participant(shard: ShardId) -> Participant {
+    Participant { shard, has_outputs: true, has_inputs: false }
 }
 
 fn group_participant(shard: ShardId) -> Participant {

@@ -16,6 +16,10 @@ use crate::{Decision, TransactionId, Transactions};
 /// The minimum time for deciding a transaction, and again for finishing it. It covers an election.
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
 
+/// The delay before a step that a move has refused is planned again. Each attempt takes several
+/// Raft entries, and a move can refuse new parts for seconds.
+const MOVE_PAUSE: Duration = Duration::from_millis(100);
+
 /// Returns `deadline`, or a later time if less than [`GRACE`] is left.
 pub(crate) fn with_grace(deadline: Instant) -> Instant {
     deadline.max(Instant::now() + GRACE)
@@ -105,6 +109,16 @@ impl Transactions {
     pub(crate) async fn back_off(&self, error: Error, deadline: Instant) -> Result<(), Error> {
         let may_retry = !self.node.is_stopping() && self.node.backoff().wait_before(deadline).await;
         if may_retry { Ok(()) } else { Err(error) }
+    }
+
+    /// Waits after a moving partition has refused a step. Returns whether there is time to retry.
+    pub(crate) async fn pause_for_move(&self, deadline: Instant) -> bool {
+        let until = Instant::now() + MOVE_PAUSE;
+        if until >= deadline {
+            return false;
+        }
+        tokio::time::sleep_until(until).await;
+        !self.node.is_stopping()
     }
 
     /// Proposes [`Step::Decide`], and returns the transaction's row after it.

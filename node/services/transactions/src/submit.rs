@@ -106,18 +106,27 @@ impl Transactions {
     async fn attempt_with_retries(
         self: &Arc<Self>,
         submission: &mut Submission,
-        writes: Vec<UnitWrite>,
+        mut writes: Vec<UnitWrite>,
     ) -> Result<UnitOutcome, Error> {
-        // Only units with offsets pay for a copy of their writes.
         let has_offsets = writes.iter().any(|write| matches!(write, UnitWrite::Offsets { .. }));
-        let retries = if has_offsets { GROUP_RETRIES_MAX } else { 0 };
-        for _ in 0..retries {
-            match self.attempt(submission, writes.clone()).await {
-                Err(error) if error.code == Code::GROUP_CHANGED => {}
-                result => return result,
+        let mut retries = if has_offsets { GROUP_RETRIES_MAX } else { 0 };
+        let may_move = self.node.has_moves();
+        loop {
+            // Only units with offsets, and those during a move, pay for a copy of their writes.
+            let copy = (has_offsets || may_move).then(|| writes.clone());
+            let error = match self.attempt(submission, writes).await {
+                Ok(outcome) => return Ok(outcome),
+                Err(error) => error,
+            };
+            let Some(copy) = copy else { return Err(error) };
+            // A refused attempt is aborted, so its key, leases and send rates are free again.
+            if error.code == Code::GROUP_CHANGED && retries > 0 {
+                retries -= 1;
+            } else if !error.is_moved() || !self.pause_for_move(submission.deadline).await {
+                return Err(error);
             }
+            writes = copy;
         }
-        self.attempt(submission, writes).await
     }
 
     async fn attempt(

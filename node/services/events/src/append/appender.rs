@@ -20,7 +20,7 @@ use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::{self, read};
 use kontiki_state::shard;
 use kontiki_state::transaction::{self, Step, TransactionId};
-use kontiki_storage::id::PartitionId;
+use kontiki_storage::id::{PartitionId, ShardId};
 use kontiki_storage::key::index::IndexKeys;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -67,9 +67,9 @@ struct Job {
     answer: oneshot::Sender<Results>,
 }
 
-/// The appenders of the stores that this node leads.
+/// The appenders of the stores that this node leads. It can lead both shards of a move.
 #[derive(Default)]
-pub(crate) struct Appenders(Mutex<BTreeMap<PartitionId, mpsc::Sender<Job>>>);
+pub(crate) struct Appenders(Mutex<BTreeMap<(ShardId, PartitionId), mpsc::Sender<Job>>>);
 
 impl Appenders {
     /// Passes appends to the store's appender, and waits for their results.
@@ -102,14 +102,15 @@ impl Appenders {
         partition: PartitionId,
     ) -> mpsc::Sender<Job> {
         let mut senders = self.0.lock().expect("the lock is not poisoned");
-        if let Some(sender) = senders.get(&partition).filter(|sender| !sender.is_closed()) {
+        let key = (replica.id(), partition);
+        if let Some(sender) = senders.get(&key).filter(|sender| !sender.is_closed()) {
             return sender.clone();
         }
         senders.retain(|_, sender| !sender.is_closed());
         let (sender, jobs) = mpsc::channel(QUEUED_MAX);
         let (node, metrics) = (Arc::clone(&service.node), service.metrics.clone());
         tokio::spawn(run(Target { node, replica: replica.clone(), partition, metrics }, jobs));
-        senders.insert(partition, sender.clone());
+        senders.insert(key, sender.clone());
         sender
     }
 }
@@ -181,6 +182,8 @@ struct Appender<'a> {
 impl<'a> Appender<'a> {
     async fn start(target: &'a Target) -> Result<Self, Error> {
         let term = target.replica.role().term;
+        // Appends are repeated throughout a move, and each attempt would propose a barrier.
+        target.reading().check_hosted([target.partition]).await?;
         // Commands of an earlier appender may still be applied after their timeout. They precede
         // this one, so no conflict is reported for an append that is stored afterwards.
         let barrier = partition::Command::RaiseLevel { level: target.node.feature_level() };
@@ -231,6 +234,15 @@ impl<'a> Appender<'a> {
         first: Job,
         jobs: &mut mpsc::Receiver<Job>,
     ) -> Result<(), Error> {
+        // After a pause, the rows may be those of an incomplete copy. Otherwise the refusal of a
+        // command in flight ends the appender first.
+        if self.proposals.is_empty()
+            && self.target.node.has_moves()
+            && let Err(error) = self.target.reading().check_hosted([self.target.partition]).await
+        {
+            self.send(first.answer, vec![Err(error.clone()); first.appends.list.len()]);
+            return Err(error);
+        }
         let more = std::iter::from_fn(|| jobs.try_recv().ok()).take(ROUND_REQUESTS_MAX);
         let (mut round, mut decided) = (std::iter::once(first).chain(more), Ok(()));
         let mut rows = 0;

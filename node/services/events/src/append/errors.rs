@@ -33,11 +33,11 @@ pub fn tombstoned_error(stream: &str) -> Error {
     Error::new(Kind::Conflict, Code::STREAM_TOMBSTONED, detail)
 }
 
-/// Whether a change of the store's leader, or of a stream's access rules, caused an error.
+/// Whether a change of the store's leader or shard, or of a stream's access rules, caused an error.
 pub(super) fn is_interruption(error: &Error) -> bool {
     let codes =
         [Code::NOT_READY, Code::SHARD_FAILED, Code::OUTCOME_UNKNOWN, Code::PERMISSIONS_CHANGED];
-    error.kind == Kind::NotLeader || codes.contains(&error.code)
+    error.kind == Kind::NotLeader || error.is_moved() || codes.contains(&error.code)
 }
 
 /// Returns the error for an append that was not stored, and that the next appender can decide.

@@ -56,6 +56,8 @@ impl StoreRows<'_> {
         let found = self.reading.read_rows(|view, space| {
             read_index(EventIndex { view, keys: IndexKeys { space, partition: self.partition } })
         });
+        // The missing rows of a moving store must not advance a cursor, or count as corruption.
+        self.reading.check_hosted([self.partition]).await?;
         self.reading.check_corruption(found).await
     }
 }

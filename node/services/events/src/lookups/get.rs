@@ -29,7 +29,7 @@ impl Lookups {
             let expected = format!("1 to {KEYS_MAX}");
             return Err(Error::invalid("the number of keys", keys.len(), &expected));
         }
-        let partitions = self.partitions(&topic).await?;
+        let mut partitions = self.partitions(&topic).await?;
         let count = u32::try_from(partitions.len()).unwrap_or(u32::MAX);
         if let Some(number) = partition.filter(|number| *number >= count) {
             return Err(Error::unknown_partition(&topic, number, partitions.len()));
@@ -39,14 +39,20 @@ impl Lookups {
             let number = partition.or_else(|| partition_for_key(key, count));
             (index_key(key).into(), number.unwrap_or_default())
         };
-        let mut entries: Vec<Entry> = keys.iter().map(entry).collect();
-        let about_topic = |error: Error| error.about(format_args!("topic {topic:?}"));
         let has_level = self.node.feature_level() >= FeatureLevel::LOOKUPS_IN_ANY_PARTITION;
-        if partition.is_none() && count > 1 && has_level {
-            let found = Box::pin(self.search_entries(&partitions, &mut entries, bytes_max)).await;
-            return found.map_err(about_topic);
+        let deadline = self.node.default_deadline();
+        loop {
+            let mut entries: Vec<Entry> = keys.iter().map(entry).collect();
+            let found = if partition.is_none() && count > 1 && has_level {
+                Box::pin(self.search_entries(&partitions, &mut entries, bytes_max)).await
+            } else {
+                self.read_entries(&partitions, &entries, bytes_max).await
+            };
+            let is_moved = found.as_ref().is_err_and(Error::is_moved);
+            if !is_moved || !self.follow_move(&mut partitions, deadline).await {
+                return found.map_err(|error| error.about(format_args!("topic {topic:?}")));
+            }
         }
-        self.read_entries(&partitions, &entries, bytes_max).await.map_err(about_topic)
     }
 
     /// Like [`read_entries`](Self::read_entries), from the partition to which each key was written

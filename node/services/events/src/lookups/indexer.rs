@@ -142,6 +142,7 @@ impl Indexer {
                     let _ = timeout(IDLE_CHECK, watch.changed()).await;
                 }
                 Ok(Step::Disabled) => return,
+                Err(error) if error.is_moved() => return,
                 Err(error) => {
                     // A leader change, a deleted topic or a changed setting is not a failure.
                     let is_outdated = error.kind == Kind::NotFound || error.code == Code::NOT_READY;
@@ -267,6 +268,8 @@ impl Indexer {
             Ok((state, lookups::rows(view, keys, rest.unwrap_or(all), COMMAND)?))
         });
         let (state, mut rows) = context.check_corruption(found).await?;
+        // Rows that a move has removed must not count as pruned.
+        context.check_hosted([self.partition]).await?;
         let (state, progress) = state.ok_or_else(interrupted)?;
         let mut command = IndexLookups::new(self.partition, progress);
         let Some(checked) = tombstones::check(&self.node, state.topic, &mut rows).await else {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::{LedPartitions, Node, Tasks};
-use kontiki_storage::id::PartitionId;
+use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
@@ -28,7 +28,8 @@ pub(crate) struct Indexers {
 #[derive(Default)]
 struct Running {
     tasks: Tasks,
-    by_partition: BTreeMap<PartitionId, AbortHandle>,
+    /// One node can lead both shards of a move.
+    by_partition: BTreeMap<(ShardId, PartitionId), AbortHandle>,
 }
 
 impl Indexers {
@@ -46,12 +47,12 @@ impl Indexers {
 
     /// Starts a partition's indexer, unless it is running.
     pub(crate) fn ensure(&self, shard: &Shard, partition: PartitionId) {
-        let mut running = self.running();
-        if running.by_partition.get(&partition).is_none_or(AbortHandle::is_finished) {
+        let (mut running, key) = (self.running(), (shard.id(), partition));
+        if running.by_partition.get(&key).is_none_or(AbortHandle::is_finished) {
             let indexer = Indexer::new(&self.node, shard, partition, &self.metrics);
             let task =
                 running.tasks.spawn("indexer", Box::pin(indexer.run(Arc::clone(&self.permits))));
-            running.by_partition.insert(partition, task);
+            running.by_partition.insert(key, task);
         }
     }
 

@@ -23,9 +23,16 @@ impl Lookups {
     /// The request is invalid, the topic has no lookups, or its index or the projector is behind.
     pub async fn list(&self, list: List) -> Result<Page, Error> {
         let scan = key_scan(&list)?;
-        let partitions = self.partitions(&list.topic).await?;
+        let mut partitions = self.partitions(&list.topic).await?;
         self.wait_for_projector(list.after.as_ref()).await?;
-        let page = self.read_page(&partitions, &scan, list.bytes_max).await;
+        let deadline = self.node.default_deadline();
+        let page = loop {
+            match self.read_page(&partitions, &scan, list.bytes_max).await {
+                Err(error)
+                    if error.is_moved() && self.follow_move(&mut partitions, deadline).await => {}
+                page => break page,
+            }
+        };
         page.map_err(|error| error.about(format_args!("topic {:?}", list.topic)))
     }
 

@@ -39,7 +39,7 @@ impl Lookups {
     /// Handles an encoded lookup from this node or another one.
     ///
     /// # Errors
-    /// This node does not lead the shard, a partition is deleted, or its index is behind.
+    /// This node does not lead the shard, a partition is deleted or moving, or an index is behind.
     pub async fn serve(
         &self,
         reading: &ReadContext<'_>,
@@ -134,6 +134,7 @@ impl Lookups {
                 Ok(found) => return Ok(found),
                 Err(lag) => lag,
             };
+            reading.check_hosted([lag.partition]).await?;
             let now = Instant::now();
             if now >= until || self.node.is_stopping() {
                 // An index cannot pass a lost batch.

@@ -2,6 +2,7 @@
 
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::{Catalog, PartitionPlacement};
+use tokio::time::Instant;
 
 use crate::lookups::Lookups;
 
@@ -11,6 +12,20 @@ impl Lookups {
         // An outdated number of partitions would map a key to the wrong one.
         Box::pin(self.node.ensure_current_catalog(self.node.default_deadline())).await?;
         self.node.catalog.read(|catalog| find(catalog, topic))
+    }
+
+    /// Pauses after a read has met a moving partition, and updates the shards of `partitions`.
+    /// Returns whether there is time to repeat the read.
+    pub(crate) async fn follow_move(
+        &self,
+        partitions: &mut [PartitionPlacement],
+        deadline: Instant,
+    ) -> bool {
+        let has_time = Box::pin(self.node.await_move(deadline)).await;
+        for at in partitions {
+            at.shard = self.node.shard_of(at.partition, at.shard);
+        }
+        has_time
     }
 }
 

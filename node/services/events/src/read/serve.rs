@@ -6,8 +6,10 @@ use std::time::Duration;
 use kontiki_shards::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::decode;
+use kontiki_state::catalog::CatalogVersion;
 use kontiki_state::partition::events::watch_id;
 use kontiki_storage::id::PartitionId;
+use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
 use super::complete::Completion;
@@ -84,12 +86,30 @@ async fn wait_for_events(
         }
         // A snapshot keeps removed rows and payloads on disk.
         drop(snapshot);
-        match &waiter {
+        match &mut waiter {
             // Read again without waiting, because an append may have preceded the watch.
-            None => waiter = Some((reading.watch(once(watched.0)), node.reads.wait_permit()?)),
-            Some((watch, _)) => {
-                reading.wait(watch, until.min(now + node.reads.recheck_interval())).await;
+            None => {
+                let (watch, changes) =
+                    (reading.watch(once(watched.0)), node.catalog.watch_streams());
+                waiter = Some((watch, changes, node.reads.wait_permit()?));
             }
+            Some((watch, changes, _)) => tokio::select! {
+                biased;
+                () = reading.wait(watch, until.min(now + node.reads.recheck_interval())) => {}
+                // A move wakes only the watchers of the whole store.
+                () = wait_for_move(reading, partition, changes), if stream.is_some() => {}
+            },
         }
     }
+}
+
+/// Returns after a change of the catalog that leaves the store on another shard.
+async fn wait_for_move(
+    reading: &ReadContext<'_>,
+    partition: PartitionId,
+    changes: &mut Receiver<CatalogVersion>,
+) {
+    let shard = reading.replica.id();
+    // The wait cannot fail, because the node owns the sender.
+    while changes.changed().await.is_ok() && reading.node.shard_of(partition, shard) == shard {}
 }

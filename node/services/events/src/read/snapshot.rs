@@ -55,7 +55,7 @@ impl Snapshot {
             if let Some(snapshot) = reading.read_confirmed(read_rows).await? {
                 return Ok(snapshot);
             }
-            // Fails for a deleted store, and waits for one that is being created.
+            // Fails for a deleted or moving store, and waits for one that is being created.
             reading.states(&[partition.0]).await?.remove(0)?;
         }
     }

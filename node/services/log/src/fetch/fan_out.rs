@@ -2,7 +2,7 @@
 //!
 //! If all partitions are on one shard, its leader long-polls for `min_bytes`. Otherwise each shard
 //! is first read once without waiting. If that yields less than `min_bytes` in total, the shards
-//! are then long-polled.
+//! are then long-polled. A fetch that meets a moving partition waits for it, and starts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,16 +19,60 @@ use tokio::time::Instant;
 
 use super::{ByteBudget, FetchedRecords, Isolation, Request, wire_isolation};
 use crate::Log;
+use crate::moves::is_moved;
+use crate::offsets::{OffsetSpec, Query};
 use crate::serve::PartitionBatches;
 
 /// Once one shard has responded to a fetch, the other shards get this much more time.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for which a moving partition may delay the records of others. It exceeds the default
+/// limit of a move's pause.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) async fn fetch(
+type Outcomes = Vec<Result<FetchedRecords, Error>>;
+
+pub(crate) async fn fetch(log: &Arc<Log>, request: &Request) -> Result<Outcomes, Error> {
+    let started = Instant::now();
+    let outcomes = attempt(log, request, started).await?;
+    // A client that finds leaders itself treats a move like a leader change.
+    if request.routing == Routing::LeaderOnly || !outcomes.iter().any(is_moved) {
+        return Ok(outcomes);
+    }
+    Box::pin(follow_moves(log, request, started, outcomes)).await
+}
+
+/// Repeats a fetch once its moving partitions are available again.
+async fn follow_moves(
     log: &Arc<Log>,
     request: &Request,
-) -> Result<Vec<Result<FetchedRecords, Error>>, Error> {
-    let mut fan_out = FanOut::new(log, request)?;
+    first_started: Instant,
+    mut outcomes: Outcomes,
+) -> Result<Outcomes, Error> {
+    let deadline = match outcomes.iter().all(is_moved) {
+        true => log.node.default_deadline(),
+        false => Instant::now() + MOVE_TIMEOUT,
+    };
+    while outcomes.iter().any(is_moved) && log.node.await_move(deadline).await {
+        // An offset lookup waits for the move without loading the other partitions' records.
+        let moved = request.partitions.iter().zip(&outcomes).filter(|(_, it)| is_moved(it));
+        let queries = moved.map(|(it, _)| Query {
+            topic: it.topic.clone(),
+            partition: it.partition,
+            at: OffsetSpec::Latest,
+        });
+        log.list_offsets_until(queries.collect(), Routing::Forward, deadline).await?;
+        drop(outcomes);
+        outcomes = attempt(log, request, first_started).await?;
+    }
+    Ok(outcomes)
+}
+
+async fn attempt(
+    log: &Arc<Log>,
+    request: &Request,
+    first_started: Instant,
+) -> Result<Outcomes, Error> {
+    let mut fan_out = FanOut::new(log, request, first_started)?;
     match fan_out.shard_fetches.len() {
         0 => {}
         1 => fan_out.fetch_single_shard().await,
@@ -74,7 +118,7 @@ struct ShardFetch {
 }
 
 impl<'a> FanOut<'a> {
-    fn new(log: &'a Arc<Log>, request: &Request) -> Result<Self, Error> {
+    fn new(log: &'a Arc<Log>, request: &Request, first_started: Instant) -> Result<Self, Error> {
         let (min_bytes, max_bytes) = validated_limits(request)?;
         let mut shards: BTreeMap<ShardId, ShardFetch> = BTreeMap::new();
         let mut outcomes = Vec::with_capacity(request.partitions.len());
@@ -113,7 +157,7 @@ impl<'a> FanOut<'a> {
             min_bytes,
             max_bytes,
             started,
-            until: started + request.max_wait,
+            until: started.max(first_started + request.max_wait),
             shard_fetches,
             outcomes,
         })

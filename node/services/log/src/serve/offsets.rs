@@ -29,20 +29,35 @@ pub(super) async fn find(
     let _pin = reading.node.payloads.pin();
     let ids: Vec<u64> = queries.iter().map(|query| query.partition).collect();
     let states = reading.states(&ids).await?;
-    let leader_epoch = reading.replica.role().term;
+    let term = reading.replica.role().term;
     let mut counter = Counter::new(cache, reading.replica);
     let mut parts = Vec::with_capacity(queries.len());
     for (query, state) in queries.iter().zip(states) {
         let found = match state {
             Err(error) => Err(error),
-            Ok(state) => match find_one(reading, &mut counter, query, &state, leader_epoch).await {
-                Err(error) if !error.is_damaged_batch() => return Err(error),
-                found => found,
-            },
+            Ok(state) => {
+                let found = find_one(reading, &mut counter, query, &state, state.epoch(term)).await;
+                match check_rows(reading, query).await.and(found) {
+                    Err(error) if !error.is_damaged_batch() && !error.is_moved() => {
+                        return Err(error);
+                    }
+                    found => found,
+                }
+            }
         };
         parts.push(found.into());
     }
     Ok(Response::Offsets(parts).into())
+}
+
+/// Fails if a move may have removed the rows that a query has searched.
+async fn check_rows(reading: &ReadContext<'_>, query: &OffsetQuery) -> Result<(), Error> {
+    match query.at {
+        OffsetSpec::Earliest | OffsetSpec::Latest | OffsetSpec::EpochEnd(_) => Ok(()),
+        OffsetSpec::Newest | OffsetSpec::Timestamp(_) | OffsetSpec::Offset(..) => {
+            reading.check_hosted([PartitionId(query.partition)]).await
+        }
+    }
 }
 
 async fn find_one(

@@ -26,6 +26,8 @@ enum PartitionPlan {
         visible: VisibleBatches,
     },
     Deleted,
+    /// The partition is moving, or has moved to another shard.
+    Moved,
     OutOfRange(PartitionState),
     /// The partition belongs to a queue, whose messages cannot be fetched.
     Queue,
@@ -141,7 +143,7 @@ fn plan_partition(
         });
     };
     if !state.is_live() {
-        return Ok(PartitionPlan::Deleted);
+        return Ok(if state.is_moving() { PartitionPlan::Moved } else { PartitionPlan::Deleted });
     }
     if state.kind.is_queue() {
         return Ok(PartitionPlan::Queue);
@@ -168,6 +170,7 @@ fn plan_partition(
         // log start offset.
         BatchReadPlan::BelowStart => match read::partition(view, space, id)? {
             Some(state) if state.is_live() => Ok(PartitionPlan::OutOfRange(state)),
+            Some(state) if state.is_moving() => Ok(PartitionPlan::Moved),
             Some(_) | None => Ok(PartitionPlan::Deleted),
         },
     }
@@ -181,7 +184,10 @@ impl FetchPlan {
                 self.missing = true;
                 0
             }
-            PartitionPlan::Deleted | PartitionPlan::OutOfRange(_) | PartitionPlan::Queue => {
+            PartitionPlan::Deleted
+            | PartitionPlan::Moved
+            | PartitionPlan::OutOfRange(_)
+            | PartitionPlan::Queue => {
                 self.complete = true;
                 0
             }
@@ -205,13 +211,14 @@ async fn respond(
     plan: FetchPlan,
 ) -> Result<ReadOutput, Error> {
     let share = reading.node.reads.reserve(plan.bytes)?;
-    let leader_epoch = reading.replica.role().term;
+    let term = reading.replica.role().term;
     let mut payloads = Vec::new();
     let mut parts: Vec<FetchedPart> = Vec::with_capacity(plan.parts.len());
     let mut turn = 0;
     for (requested, part) in fetch.partitions.iter().zip(plan.parts) {
         let fetched = match part {
             PartitionPlan::Deleted => Err(deleted_error()),
+            PartitionPlan::Moved => Err(Error::moved()),
             PartitionPlan::Queue => {
                 let partition = PartitionId(requested.partition);
                 Err(kontiki_state::Rejection::IsAQueue(partition).into())
@@ -243,7 +250,7 @@ async fn respond(
                 let fetched = Fetched {
                     high_watermark: state.log_end_offset.0,
                     log_start_offset: state.log_start_offset.0,
-                    leader_epoch,
+                    leader_epoch: state.epoch(term),
                     next_offset: next.0,
                     batches: count,
                     last_stable_offset: unstable_from(&state),

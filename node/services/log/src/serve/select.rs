@@ -18,7 +18,7 @@ use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::filters::{YIELD_STEPS, YieldBudget};
 use kontiki_shards::leader_read::{
-    ReadContext, ReadOutput, StorageResult, deleted_error, is_purged,
+    ReadContext, ReadOutput, StorageResult, absent_error, deleted_error, is_purged,
 };
 use kontiki_shards::options::bounds::BATCH_BYTES_MAX;
 use kontiki_shards::wire::{
@@ -45,7 +45,7 @@ const RECORD_WORK_BYTES: usize = 16 << 10;
 enum PartitionPlan {
     /// Batches starting at offset `from`; `end` is the log end offset.
     Read { from: Offset, end: Offset, visible: VisibleBatches },
-    /// The partition cannot be read: it was deleted, or belongs to a queue rather than a topic.
+    /// The partition cannot be read: it is deleted or moving, or belongs to a queue.
     Failed(Error),
 }
 
@@ -137,7 +137,7 @@ fn plan_partition(
         return Ok(is_deleted.then(|| PartitionPlan::Failed(deleted_error())));
     };
     if !state.is_live() {
-        return Ok(Some(PartitionPlan::Failed(deleted_error())));
+        return Ok(Some(PartitionPlan::Failed(absent_error(&state))));
     }
     if state.kind.is_queue() {
         return Ok(Some(PartitionPlan::Failed(kontiki_state::Rejection::IsAQueue(id).into())));
@@ -392,7 +392,11 @@ pub(super) async fn positions(
         };
         request.partitions.iter().map(one).collect::<StorageResult<Vec<_>>>()
     };
+    // A copy that is being written or removed lacks positions.
+    let ids = || request.partitions.iter().copied().map(PartitionId).collect::<Vec<_>>();
+    reading.check_hosted(ids()).await?;
     let found = reading.read_confirmed(planned).await?;
+    reading.check_hosted(ids()).await?;
     Ok(Response::Positions(found).into())
 }
 

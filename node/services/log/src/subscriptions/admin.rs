@@ -21,8 +21,8 @@ use tokio::time::Instant;
 use super::commit::{self, ByShard};
 use super::cursors::Cursors;
 use super::{OpenSubscription, compile_new_pattern, compile_pattern, feeds, filters, start};
-use crate::Log;
 use crate::offsets::Unread;
+use crate::{Log, moves};
 
 /// Timeout for asking another node which subscriptions it is serving.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -374,7 +374,11 @@ impl Log {
         });
         let requests = chunks.map(|(shard, some): (ShardId, &[(PartitionId, ())])| async move {
             let ids: Vec<PartitionId> = some.iter().map(|(id, ())| *id).collect();
-            match self.topics.read_sizes(shard, &ids, deadline).await {
+            let read = |shard, some: Vec<(PartitionId, ())>| async move {
+                let ids: Vec<PartitionId> = some.into_iter().map(|(id, ())| id).collect();
+                self.topics.read_sizes(shard, &ids, deadline).await
+            };
+            match moves::follow(&self.node, shard, some, deadline, read).await {
                 Ok(sizes) => ids.into_iter().zip(sizes).collect::<Vec<_>>(),
                 Err(error) => ids.into_iter().map(|id| (id, Err(error.clone()))).collect(),
             }

@@ -11,7 +11,7 @@ use kontiki_state::partition::{Command, CommitPosition, POSITIONS_MAX};
 use kontiki_storage::id::{Offset, PartitionId, ShardId, SubscriptionId};
 use tokio::time::Instant;
 
-use crate::Log;
+use crate::{Log, moves};
 
 /// Maximum number of partitions per request.
 const REQUEST_PARTITIONS_MAX: usize = 1_024;
@@ -42,23 +42,26 @@ pub(super) async fn commit(
     deadline: Instant,
 ) -> Result<(), Error> {
     let Committer { subscription, generation, reset } = committer;
-    let chunks = positions.into_iter().flat_map(|(shard, positions)| {
-        let commands = positions.chunks(POSITIONS_MAX).map(|chunk| {
-            let commits = chunk.iter().map(|(partition, offset)| CommitPosition {
-                partition: *partition,
-                subscription,
-                offset: Offset(*offset),
-                reset,
-                generation,
-            });
-            Command::CommitPositions(commits.collect())
+    let request = |shard, chunk: Vec<(PartitionId, u64)>| async move {
+        let commits = chunk.iter().map(|(partition, offset)| CommitPosition {
+            partition: *partition,
+            subscription,
+            offset: Offset(*offset),
+            reset,
+            generation,
         });
-        commands.map(move |command| (shard, command)).collect::<Vec<_>>()
-    });
-    let requests =
-        chunks.map(|(shard, command)| log.node.propose_to_partition(shard, command, deadline));
+        let command = Command::CommitPositions(commits.collect());
+        log.node.propose_to_partition(shard, command, deadline).await?;
+        Ok(vec![Ok(()); chunk.len()])
+    };
+    let mut requests = Vec::new();
+    for (shard, all) in &positions {
+        for chunk in all.chunks(POSITIONS_MAX) {
+            requests.push(moves::follow(&log.node, *shard, chunk, deadline, request));
+        }
+    }
     for done in join_all(requests).await {
-        done?;
+        done?.into_iter().collect::<Result<(), Error>>()?;
     }
     Ok(())
 }
@@ -73,22 +76,26 @@ pub(super) async fn read_committed(
     partitions: &ByShard<()>,
     deadline: Instant,
 ) -> Result<BTreeMap<PartitionId, u64>, Error> {
-    let chunks = partitions.iter().flat_map(|(shard, partitions)| {
-        partitions.chunks(REQUEST_PARTITIONS_MAX).map(move |chunk| (*shard, chunk))
-    });
-    let requests = chunks.map(|(shard, chunk)| async move {
+    let request = |shard, chunk: Vec<(PartitionId, ())>| async move {
         let partitions: Vec<u64> = chunk.iter().map(|(id, ())| id.0).collect();
         let request = call::Positions(Positions { subscription: subscription.0, partitions });
         let (found, _) = log.node.read_shard(shard, request, deadline).await?;
         if found.len() != chunk.len() {
             return Err(Error::internal("positions response has the wrong number of entries"));
         }
-        let found = chunk.iter().zip(found);
-        Ok(found.filter_map(|((id, ()), at)| Some((*id, at?))).collect::<Vec<_>>())
-    });
+        Ok(chunk.into_iter().zip(found).map(|((id, ()), at)| Ok(at.map(|at| (id, at)))).collect())
+    };
+    let mut requests = Vec::new();
+    for (shard, all) in partitions {
+        for chunk in all.chunks(REQUEST_PARTITIONS_MAX) {
+            requests.push(moves::follow(&log.node, *shard, chunk, deadline, request));
+        }
+    }
     let mut all = BTreeMap::new();
     for found in join_all(requests).await {
-        all.extend(found?);
+        for position in found? {
+            all.extend(position?);
+        }
     }
     Ok(all)
 }

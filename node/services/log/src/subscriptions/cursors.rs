@@ -47,7 +47,8 @@ impl PartitionCursor {
     }
 }
 
-/// The partitions that a catalog refresh added and removed.
+/// The partitions that a catalog refresh added and removed. One that has moved to another shard is
+/// in both lists, and keeps its cursor.
 #[derive(Debug, Default)]
 pub(super) struct PartitionChanges {
     pub(super) joined: ByShard<()>,
@@ -73,6 +74,18 @@ pub(super) struct Cursors {
     moved: BTreeSet<PartitionId>,
     /// Partitions whose position has changed since it was last committed.
     uncommitted: BTreeSet<PartitionId>,
+}
+
+/// Checks that a subscription does not exceed its partition limit.
+pub(super) fn check_partition_limit(count: usize, limit: usize) -> Result<(), Error> {
+    if count <= limit {
+        return Ok(());
+    }
+    let expected = format!(
+        "a pattern that matches at most {limit} partitions (broker.subscribe.partitions_max), not \
+         {count}"
+    );
+    Err(Error::invalid("pattern", "too broad", &expected))
 }
 
 impl Cursors {
@@ -149,7 +162,14 @@ impl Cursors {
             }
         }
         self.next_topic = catalog.next_topic();
-        self.all.values_mut().for_each(|cursor| cursor.failed = false);
+        for (id, cursor) in &mut self.all {
+            cursor.failed = false;
+            if let Some(at) = catalog.partition(*id).filter(|at| at.shard != cursor.shard) {
+                cursor.shard = at.shard;
+                change.left.push(*id);
+                change.joined.entry(at.shard).or_default().push((*id, ()));
+            }
+        }
         change
     }
 

@@ -90,6 +90,11 @@ async fn delete_positions(
         if !backoff.wait_before(deadline).await {
             return Err(Error::leader_timeout("an unfinished unit of work"));
         }
-        partitions.values_mut().for_each(|all| all.retain(|(id, ())| pinned.contains_key(id)));
+        // A position also remains if its partition was moving, so its shard is resolved again.
+        for (shard, all) in std::mem::take(&mut partitions) {
+            for (id, ()) in all.into_iter().filter(|(id, ())| pinned.contains_key(id)) {
+                partitions.entry(log.node.shard_of(id, shard)).or_default().push((id, ()));
+            }
+        }
     }
 }

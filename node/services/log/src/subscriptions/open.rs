@@ -11,9 +11,9 @@ use tokio::time::Instant;
 
 use super::attachment::Attachment;
 use super::commit::{ByShard, Committer};
-use super::cursors::Cursors;
+use super::cursors::{Cursors, check_partition_limit};
 use super::sessions::MatchCounts;
-use super::stream::{StreamSetup, check_partition_limit};
+use super::stream::StreamSetup;
 use super::{
     OpenSubscription, POSITIONS_MAX, SubscribeParams, SubscriptionStream, compile_new_pattern,
     compile_pattern, start, unknown_subscription,

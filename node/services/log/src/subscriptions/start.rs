@@ -67,7 +67,7 @@ where
         .and_then(|found| if found.offset.is_some() { Ok(found) } else { end })
     {
         Ok(found) => Ok(found.offset.map(|at| at.min(found.last_stable_offset.unwrap_or(at)))),
-        Err(error) if error.kind == Kind::Internal => Err(error),
+        Err(error) if error.kind == Kind::Internal || error.is_moved() => Err(error),
         Err(_) => Ok(None),
     };
     found.into_iter().zip(ends).map(start).collect()

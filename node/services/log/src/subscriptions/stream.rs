@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::attachment::{Attachment, taken_over};
 use super::commit::{self, ByShard, Committer};
-use super::cursors::{Cursors, PartitionChanges};
+use super::cursors::{Cursors, PartitionChanges, check_partition_limit};
 use super::prefetch::{PrefetchBuffer, trace_delivery};
 use super::sessions::{MatchCounts, Session};
 use super::{CREDIT_MAX, PartitionPosition, SubscriptionOutput, unknown_subscription};
@@ -110,18 +110,6 @@ pub(super) struct StreamSetup {
     /// Signals catalog changes. Created before the subscription's topics were looked up, so that no
     /// change is missed.
     pub(super) catalog: watch::Receiver<CatalogVersion>,
-}
-
-/// Checks that a subscription does not exceed its partition limit.
-pub(super) fn check_partition_limit(count: usize, limit: usize) -> Result<(), Error> {
-    if count <= limit {
-        return Ok(());
-    }
-    let expected = format!(
-        "a pattern that matches at most {limit} partitions (broker.subscribe.partitions_max), not \
-         {count}"
-    );
-    Err(Error::invalid("pattern", "too broad", &expected))
 }
 
 impl SubscriptionStream {
@@ -364,9 +352,14 @@ impl SubscriptionStream {
         let PartitionChanges { joined, left } = change;
         if !left.is_empty() {
             for group in &mut self.groups {
-                group.partitions.retain(|id| !left.contains(id));
+                // A late response of a former shard would repeat the records of the new one.
+                if group.partitions.extract_if(.., |id| left.contains(id)).count() > 0
+                    && let Some((_, handle)) = group.request.take()
+                {
+                    handle.abort();
+                }
             }
-            self.groups.retain(|group| !group.partitions.is_empty() || group.request.is_some());
+            self.groups.retain(|group| !group.partitions.is_empty());
         }
         self.add_to_groups(joined);
         Ok(())
@@ -459,6 +452,10 @@ impl SubscriptionStream {
                 }
                 SelectedPart::Failed { partition, failed } => {
                     let error = Error::from(failed);
+                    if error.is_moved() {
+                        // Keep polling it, until the shard reopens it or the catalog names another.
+                        continue;
+                    }
                     if error.code == Code::BATCH_LOST {
                         self.lost = Some(error.clone());
                     }

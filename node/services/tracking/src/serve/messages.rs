@@ -75,6 +75,9 @@ async fn find_aliased(
             break;
         }
         let (queue, mut offsets) = (PartitionId(id), BTreeSet::<Offset>::new());
+        if snapshot.partition(queue).await?.is_none() {
+            continue;
+        }
         for alias in &query.aliases {
             let newest = snapshot.read(|view, space| {
                 tracking::find_alias(view, space, queue, alias, MESSAGES_MAX + 1)

@@ -37,7 +37,14 @@ pub(super) async fn find(
             }));
         }
     }
+    let shard = snapshot.reading.replica.id().0;
     for at in partitions {
+        // Other shards may have a copy from a move.
+        if at.shard.is_some_and(|host| host != shard)
+            || snapshot.partition(PartitionId(at.id)).await?.is_none()
+        {
+            continue;
+        }
         let readers = snapshot.read(|view, space| subscriptions(view, space, at.id)).await?;
         found.is_truncated |= readers.len() == POSITIONS_MAX;
         found.items.extend(readers);
@@ -45,12 +52,9 @@ pub(super) async fn find(
     Ok(found)
 }
 
-/// Returns the positions of subscriptions in a partition. Only its own shard has any.
+/// Returns the positions of subscriptions in a partition.
 fn subscriptions(view: &dyn View, space: Space, id: u64) -> StorageResult<Vec<FoundReader>> {
     let partition = PartitionId(id);
-    if read::partition(view, space, partition)?.is_none() {
-        return Ok(Vec::new());
-    }
     let before = id.checked_sub(1).map(|previous| PositionKey {
         partition: PartitionId(previous),
         subscription: SubscriptionId(u64::MAX),

@@ -45,9 +45,13 @@ impl<'a> Snapshot<'a> {
         self.reading.check_corruption(found).await
     }
 
-    /// Returns the state of a partition, unless it is deleted or still being created.
+    /// Returns the state of a partition, unless it is deleted or still being created. Fails if it
+    /// is moving.
     pub(super) async fn partition(&self, id: PartitionId) -> Result<Option<PartitionState>, Error> {
         let state = self.read(|view, space| read::partition(view, space, id)).await?;
+        if state.as_ref().is_some_and(PartitionState::is_moving) {
+            return Err(Error::moved());
+        }
         Ok(state.filter(PartitionState::is_live))
     }
 

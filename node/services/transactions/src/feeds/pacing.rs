@@ -61,7 +61,9 @@ impl Pacing {
         let (since, previous) = self.failing.unwrap_or((Instant::now(), Duration::ZERO));
         let delay = Backoff::new(BACKOFF_MIN, longest).after(previous);
         self.failing = Some((since, delay));
-        (delay, !is_transient(error) || since.elapsed() >= TRANSIENT_MAX)
+        // A move ends by itself, and reports its own delays.
+        let is_lasting = since.elapsed() >= TRANSIENT_MAX && !error.is_moved();
+        (delay, !is_transient(error) || is_lasting)
     }
 }
 

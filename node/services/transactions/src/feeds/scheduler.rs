@@ -99,7 +99,8 @@ struct Scheduler {
     feeds: BTreeMap<SubscriptionId, TrackedFeed>,
     /// The shards that this node leads; empty if there are no feeds.
     led: BTreeSet<ShardId>,
-    copiers: BTreeMap<PositionKey, AbortHandle>,
+    /// A copier reads one shard, and this node can lead both shards of a move.
+    copiers: BTreeMap<(PositionKey, ShardId), AbortHandle>,
     tasks: Tasks,
 }
 
@@ -163,12 +164,12 @@ impl Scheduler {
             }
             for (topic, number, location) in partitions {
                 let key = PositionKey { partition: location.partition, subscription };
-                let copier = previous.remove(&key).unwrap_or_else(|| {
+                let copier = previous.remove(&(key, location.shard)).unwrap_or_else(|| {
                     let (row, is_store) = (Arc::clone(&feed.row), topic.settings().event_store);
                     let source = Source::new(row, (&topic.name, number), location, is_store);
                     self.tasks.spawn("copier", Box::pin(Copier::new(&self.service, source).run()))
                 });
-                self.copiers.insert(key, copier);
+                self.copiers.insert((key, location.shard), copier);
                 *assignment.readers.entry(key.partition).or_default() += 1;
             }
         }

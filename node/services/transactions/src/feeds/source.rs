@@ -133,6 +133,8 @@ impl Source {
             let is_restoring = shard::is_restoring(view, space)?;
             Ok((is_restoring, read::position(view, space, partition, subscription)?))
         });
+        // A position that a move has removed must not be taken for a new start.
+        reading.check_hosted([partition]).await?;
         match reading.check_corruption(found).await? {
             // The shard may have only some of its rows.
             (true, _) => Err(Rejection::Restoring(self.location.shard).into()),
@@ -141,10 +143,15 @@ impl Source {
     }
 
     /// Returns the partition's last stable offset; `None` if it is not created yet, or deleted.
+    /// Fails while it is moving.
     pub(crate) async fn end(&self, reading: &ReadContext<'_>) -> Result<Option<u64>, Error> {
         let partition = self.location.partition;
         let found = reading.read_rows(|view, space| read::partition(view, space, partition));
-        let state = reading.check_corruption(found).await?.filter(PartitionState::is_live);
+        let state = reading.check_corruption(found).await?;
+        if state.as_ref().is_some_and(PartitionState::is_moving) {
+            return Err(Error::moved());
+        }
+        let state = state.filter(PartitionState::is_live);
         Ok(state.as_ref().map(PartitionState::last_stable_offset).map(|Offset(end)| end))
     }
 

@@ -98,6 +98,7 @@ impl<'a> Planner<'a> {
             }
             UnitWrite::Position { shard, advance } => {
                 self.count(1, INPUT_BYTES).map_err(about)?;
+                let shard = self.service.node.shard_of(advance.key.partition, shard);
                 let write = Write::Position(advance);
                 (PlannedWrite { source, shard, write, payload: None }, Summary::Offsets)
             }
