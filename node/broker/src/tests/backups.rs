@@ -340,6 +340,27 @@ async fn damage_record(leader: &TestNode) -> ShardId {
 }
 
 #[tokio::test]
+async fn a_backup_outlives_the_replica_that_it_reads() {
+    let cluster = super::health::three_nodes_with_stable_leaders().await;
+    let node = &cluster.nodes[&1];
+    node.create("letters", 1, Overrides::default()).await;
+    node.produce("letters", 0, vec![record(&[7; 9_000])]).await.expect("written");
+    let shard = node.broker.node().catalog.locate("letters", 0).expect("the topic exists").shard;
+    let begun = node.session.begin_backup().await.expect("all shards have leaders");
+    let source = begun.shards[&shard];
+    let others = cluster.nodes.values().map(|it| it.session.node()).filter(|it| *it != source);
+    node.session.move_shard(shard, others.collect()).await.expect("the nodes are active");
+    let is_dropped = || cluster.nodes[&source.0].broker.raft().shard(shard).is_none();
+    eventually("the replica is dropped", is_dropped).await;
+    let read = node.session.read_backup(begun.backup, (shard, source), Bytes::new()).await;
+    let (mut parts, mut batches) = (read.expect("opens"), Vec::new());
+    while let Some(part) = parts.recv().await {
+        batches.extend(part.expect("readable").rows.into_iter().filter_map(|row| row.payload));
+    }
+    assert_eq!(records(&batches)[0].2, vec![7; 9_000]);
+}
+
+#[tokio::test]
 async fn a_backup_repairs_a_damaged_batch() {
     let cluster = three_nodes(Options::default()).await;
     cluster.nodes[&1].create("letters", 1, Overrides::default()).await;

@@ -192,13 +192,16 @@ impl ClusterDescription {
         self.shards.iter().any(|one| one.shard == shard && one.is_halted())
     }
 
-    /// Whether every shard is known to have a leader, to be fully replicated, and not to be moving,
-    /// and no record batch is lost.
+    /// Whether every shard is known to have a leader and to be fully replicated, only routine moves
+    /// are running, and no record batch is lost.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         let mut kinds = self.problems.iter().map(|problem| problem.kind);
+        let is_healthy = |shard: &ShardDescription| {
+            shard.is_healthy() || shard.is_fully_replicated() && self.has_routine_move(shard)
+        };
         !self.shards.is_empty()
-            && self.shards.iter().all(ShardDescription::is_healthy)
+            && self.shards.iter().all(is_healthy)
             && !kinds.any(|kind| {
                 matches!(
                     kind,
@@ -206,14 +209,27 @@ impl ClusterDescription {
                 )
             })
     }
+
+    /// Whether the autopilot moves the shard unhindered, and keeps its number of replicas. A node
+    /// can be stopped meanwhile, because the voters change only once the new ones have caught up.
+    fn has_routine_move(&self, shard: &ShardDescription) -> bool {
+        let moves = || self.moves.iter().filter(|it| it.shard == shard.shard);
+        shard.is_moved_automatically
+            && moves().any(|it| it.is_started && it.to.len() >= it.from.len())
+            && !moves().any(|it| it.is_blocked)
+    }
 }
 
 impl ShardDescription {
     /// Whether the shard has a leader, is fully replicated, and is not being moved.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
+        self.is_fully_replicated() && self.moving.is_empty()
+    }
+
+    fn is_fully_replicated(&self) -> bool {
         let is_replicated = !self.under_replicated || mutant::is(Mutant::HealthIgnoresReplicas);
-        self.leader.is_some() && is_replicated && self.moving.is_empty()
+        self.leader.is_some() && is_replicated
     }
 
     /// Whether Kafka's tools see a reassignment. They refuse to start one while another is running,

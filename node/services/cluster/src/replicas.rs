@@ -1,10 +1,11 @@
 //! Reconciles this node's replicas with its copy of the catalog.
 //!
 //! A replica is dropped when the catalog no longer lists it or lists it as lost, unless too few
-//! others remain to rebuild it. A listed replica that is missing locally is created empty, unless
-//! it is known to have been a voter: then its data is gone, and it is reported as lost. Creating it
-//! is safe because replica ids are never reused, and a replica is synced to disk before it takes
-//! part in Raft.
+//! others remain to rebuild it. A replaced one is kept until its shard has a leader with a quorum.
+//!
+//! A listed replica that is missing locally is created empty, unless it is known to have been a
+//! voter: then its data is gone, and it is reported as lost. Creating it is safe because replica
+//! ids are never reused, and a replica is synced to disk before it takes part in Raft.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -110,6 +111,19 @@ fn drops_needed_replica(
     others: &[status_response::Shard],
 ) -> bool {
     matches!(step, Step::Drop(here) if is_needed_for_recovery(placement, *here))
+        && !works_without(placement.shard, &placement.lost, others)
+}
+
+/// Whether `step` would drop a replaced replica although `others` show no quorum of its shard. The
+/// voters may have been lost while this node was down, which leaves only this copy for recovery.
+fn may_drop_last_copy(
+    placement: &Placement,
+    step: &Step,
+    others: &[status_response::Shard],
+) -> bool {
+    // A starting shard has no data, and gets no quorum until its abandoned replicas are replaced.
+    placement.initialized
+        && matches!(step, Step::Drop(here) if !placement.voters.contains(here))
         && !works_without(placement.shard, &placement.lost, others)
 }
 
@@ -376,9 +390,16 @@ impl Cluster {
     /// Cancels the planned drop of any replica that may be needed to recover a shard without a
     /// quorum.
     async fn keep_needed_replicas(&self, steps: &mut Vec<(ShardId, Step)>) {
+        let described = self.latest();
         let is_unsafe = |(shard, step): &(ShardId, Step), others: &[status_response::Shard]| {
+            // A known leader saves the poll: a replaced replica misleads this node's routing.
+            let is_led =
+                described.shards.iter().any(|it| it.shard == *shard && it.leader.is_some());
             self.with_catalog(|catalog| {
-                catalog.placement(*shard).is_some_and(|it| drops_needed_replica(it, step, others))
+                catalog.placement(*shard).is_some_and(|it| {
+                    drops_needed_replica(it, step, others)
+                        || !is_led && may_drop_last_copy(it, step, others)
+                })
             })
         };
         if steps.iter().any(|step| is_unsafe(step, &[])) {

@@ -26,7 +26,9 @@ fn has_problem(json: &Value, kind: &str) -> bool {
 }
 
 fn is_healthy_with(json: &Value, node: u32, replicas: u32) -> bool {
-    json["whole"] == true && json["nodes"][node as usize - 1]["replicas"] == replicas
+    json["whole"] == true
+        && !has_problem(json, "moving")
+        && json["nodes"][node as usize - 1]["replicas"] == replicas
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

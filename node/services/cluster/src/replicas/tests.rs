@@ -196,3 +196,27 @@ fn a_superseded_replica_that_fails_is_reported_so_that_its_id_is_not_used_again(
     assert_eq!(step(Some(&canceled), NODE, Some((mine, false))), None);
     assert_eq!(step(Some(&canceled), NODE, Some((mine, true))), Some(Step::Report(mine)));
 }
+
+#[test]
+fn a_replaced_replica_is_kept_until_its_shard_has_a_leader_with_a_quorum() {
+    use status_response::shard::Role;
+
+    let voters = [id(2, 1), id(3, 1), id(4, 1)];
+    let report = |replica: ReplicaId, role: Role| status_response::Shard {
+        shard: 3,
+        replica: replica.0,
+        role: role.into(),
+        voters: voters.map(|voter| voter.0).to_vec(),
+        ..Default::default()
+    };
+    let others = [report(voters[0], Role::Leader), report(voters[1], Role::Follower)];
+    let replaced = placement(true, &voters);
+    let returning = Placement { target: Some(vec![id(1, 2), id(2, 1)]), ..replaced.clone() };
+    for placement in [replaced, returning] {
+        let planned = step(Some(&placement), NODE, Some((id(1, 1), false))).unwrap();
+        assert!(may_drop_last_copy(&placement, &planned, &[]));
+        assert!(may_drop_last_copy(&placement, &planned, &others[..1]));
+        assert!(!may_drop_last_copy(&placement, &planned, &others));
+    }
+    assert!(!may_drop_last_copy(&placement(false, &voters), &Step::Drop(id(1, 1)), &[]));
+}

@@ -56,7 +56,9 @@ pub(super) fn place(
     target.sort_unstable();
     let was_pinned = placement.is_pinned();
     let stays_pinned = was_pinned && reason != Some(MoveReason::Rebalance);
-    placement.pinned = (stays_pinned || reason == Some(MoveReason::Manual)).then_some(true);
+    let is_manual = reason == Some(MoveReason::Manual);
+    let is_pinned = if is_manual { !is_only_choice(catalog, nodes)? } else { stays_pinned };
+    placement.pinned = is_pinned.then_some(true);
     if placement.desired_voters() == target {
         if placement.is_pinned() != was_pinned {
             catalog.put_placement(placement, batch);
@@ -80,6 +82,14 @@ pub(super) fn place(
     let version = placement.version;
     catalog.put_placement(placement, batch);
     Ok(Reply::Placed { version, target })
+}
+
+/// Whether `nodes` are all active nodes of a cluster that is smaller than its replication factor.
+/// A pin would keep the shard under-replicated after the cluster has grown.
+fn is_only_choice(catalog: &Catalog, nodes: &[NodeId]) -> Result<bool, Rejection> {
+    let mut active = catalog.nodes().filter(|node| node.state == NodeState::Active);
+    Ok(nodes.len() < catalog.require_cluster()?.replication_factor as usize
+        && active.all(|node| nodes.contains(&node.spec.node)))
 }
 
 fn check_accepts_replica(

@@ -10,15 +10,20 @@ const REASON: MoveReason = MoveReason::NodeDown;
 
 impl Planner<'_> {
     /// Redirects the moves whose new node is down or cannot write, and replaces one voter of each
-    /// other shard that has one on a node that is down.
+    /// other shard that has one on a node that is down, unless a running move can finish first.
     pub(super) fn replace_down_nodes(&mut self) {
         for placement in self.catalog.placements().filter(|placement| placement.initialized) {
-            // A running move does not need the voters that are down, so it finishes first.
-            let (nodes, required) = match placement.target {
-                Some(_) => (placement.joining_nodes().collect(), Liveness::Suspect),
-                None => (placement.desired_nodes(), Liveness::Down),
-            };
+            let joining = Vec::from_iter(placement.joining_nodes());
+            let is_stalled = joining.iter().any(|node| self.stalls_moves(*node));
+            let mut nodes = placement.desired_nodes();
+            // A running move needs only a majority of its target, so it usually finishes first.
+            let down = nodes.iter().filter(|it| self.is_down(**it)).count();
+            if placement.target.is_some() && (is_stalled || 2 * down < nodes.len()) {
+                nodes.clone_from(&joining);
+            }
             for node in nodes {
+                let required =
+                    if joining.contains(&node) { Liveness::Suspect } else { Liveness::Down };
                 let Some(observed) = self.observations.nodes.get(&node) else { continue };
                 if !self.distribution.contains(node) || self.is_planned(placement) {
                     continue;
@@ -26,13 +31,49 @@ impl Planner<'_> {
                 if observed.liveness >= Liveness::RecentlyDown {
                     self.replace_down_node(placement, node, observed.liveness >= required);
                 } else if observed.keeps_rejecting_writes
-                    && placement.target.is_some()
+                    && joining.contains(&node)
                     && self.observations.shards.contains_key(&placement.shard)
                     && let Ok(to) = self.replacement(placement, node)
                 {
                     self.replace(placement, Some(node), to.as_slice(), REASON);
                 }
             }
+            if is_stalled && !self.is_planned(placement) {
+                self.abandon_for_repair(placement);
+            }
+        }
+    }
+
+    fn is_down(&self, node: NodeId) -> bool {
+        self.observations.liveness(node) == Some(Liveness::Down)
+    }
+
+    fn stalls_moves(&self, node: NodeId) -> bool {
+        let observed = self.observations.nodes.get(&node);
+        observed.is_some_and(|it| it.liveness >= Liveness::Suspect || it.keeps_rejecting_writes)
+    }
+
+    /// Gives up a stuck move that cannot be redirected, if a voter that is down can be replaced
+    /// instead. The shard would otherwise lack that voter for as long as the move is stuck.
+    fn abandon_for_repair(&mut self, placement: &Placement) {
+        let Some(shard) = self.observations.shards.get(&placement.shard) else { return };
+        if !placement.lost.is_empty() {
+            return;
+        }
+        let mut nodes = Vec::from_iter(placement.voters.iter().map(|voter| voter.node()));
+        let is_due = |node: &NodeId| self.is_down(*node) && shard.unreachable.contains(node);
+        let repair = nodes.iter().copied().filter(is_due).find_map(|from| {
+            Some((from, self.target(placement.shard, &nodes, Some(from), DISK_PERCENT_MAX).ok()?))
+        });
+        let Some((from, to)) = repair else { return };
+        nodes.retain(|node| *node != from);
+        nodes.push(to);
+        let desired = placement.desired_nodes();
+        for node in desired.iter().filter(|node| !nodes.contains(node)) {
+            self.replace(placement, Some(*node), &[], REASON);
+        }
+        for node in nodes.iter().filter(|node| !desired.contains(node)) {
+            self.replace(placement, None, &[*node], REASON);
         }
     }
 

@@ -340,6 +340,43 @@ fn a_move_to_a_node_that_stays_down_is_redirected() {
 }
 
 #[test]
+fn a_stuck_move_is_abandoned_only_to_replace_a_voter_that_is_down() {
+    let mut cluster = Fixture::new("abc", "ac", 1).with_mode(AutopilotMode::Repair);
+    cluster.pin(0, &[2, 4, 5]);
+    cluster.complete();
+    cluster.pin(1, &[1, 2, 5]);
+    cluster.state.apply(&Command::DrainNode { node: NodeId(3) }).unwrap();
+    cluster.set(5, Liveness::Down);
+    cluster.set(1, Liveness::Suspect);
+    assert_eq!(cluster.plan().moves, []);
+    cluster.set(1, Liveness::Down);
+    assert_eq!(cluster.start(), ["1 [2, 3, 4] node_down"]);
+    assert_eq!(cluster.plan().moves, []);
+}
+
+#[test]
+fn a_voter_without_which_a_move_cannot_finish_is_replaced() {
+    let mut cluster = Fixture::new("---", "", 1).with_mode(AutopilotMode::Repair);
+    cluster.pin(1, &[1, 2]);
+    cluster.set(2, Liveness::Suspect);
+    assert_eq!(cluster.plan().moves, []);
+    cluster.set(2, Liveness::Down);
+    assert_eq!(cluster.start(), ["1 [1, 3] node_down"]);
+}
+
+#[test]
+fn a_reassignment_in_a_small_cluster_does_not_prevent_its_replication() {
+    let mut cluster = Fixture::new("-", "", 1);
+    cluster.pin(1, &[1]);
+    for node in [2, 3] {
+        cluster.state.apply(&Command::JoinNode(spec(node, 1, None))).unwrap();
+    }
+    cluster.observed = observe(&cluster.state.catalog, &[]);
+    cluster.converge();
+    assert_eq!(cluster.voters(1), [1, 2, 3]);
+}
+
+#[test]
 fn no_plan_overfills_a_disk_even_with_copies_in_progress() {
     let mut cluster = Fixture::new("---", "-", 3).with_mode(AutopilotMode::Off);
     cluster.fill(&[75, 75, 75, 30], &[25, 25, 25]);

@@ -204,3 +204,29 @@ fn a_node_with_a_stale_catalog_does_not_report_a_healthy_cluster() {
     description.shards[0].leader = None;
     assert_eq!(stale_catalog(&description), None, "the missing leader is the problem");
 }
+
+#[test]
+fn only_an_unhindered_automatic_move_with_full_redundancy_is_healthy() {
+    let is_healthy_after = |change: fn(&mut ClusterDescription)| {
+        let mut description = cluster();
+        description.shards[1].moving = vec![NodeId(3), NodeId(4)];
+        description.shards[1].is_moved_automatically = true;
+        description.moves.push(crate::MoveDescription {
+            shard: ShardId(1),
+            from: vec![NodeId(3)],
+            to: vec![NodeId(4)],
+            reason: "uneven_replicas".to_owned(),
+            is_started: true,
+            waits_for: None,
+            is_blocked: false,
+        });
+        change(&mut description);
+        description.is_healthy()
+    };
+    assert!(is_healthy_after(|_| {}));
+    assert!(!is_healthy_after(|it| it.shards[1].is_moved_automatically = false));
+    assert!(!is_healthy_after(|it| it.shards[1].under_replicated = true));
+    assert!(!is_healthy_after(|it| it.shards[1].leader = None));
+    assert!(!is_healthy_after(|it| it.moves[0].is_blocked = true));
+    assert!(!is_healthy_after(|it| it.moves[0].to.clear()));
+}
