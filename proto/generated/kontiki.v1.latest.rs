@@ -8894,9 +8894,9 @@ pub mod cluster_server {
             tonic::Status,
         >> + std::marker::Send;
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
-        /// partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
-        /// more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
-        /// feature level 8.
+        /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
+        /// INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
+        /// repeat the call to keep waiting. Requires feature level 8.
         fn add_shards(
             &self,
             request: tonic::Request<crate::v1::AddShardsRequest>,
@@ -8910,6 +8910,43 @@ pub mod cluster_server {
             request: tonic::Request<crate::v1::RebalanceRequest>,
         ) -> impl Future<Output = std::result::Result<
             tonic::Response<crate::v1::RebalanceResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
+        /// in the background; ListPartitionMoves has its progress and outcome. If the partition is already
+        /// moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
+        /// another one, or if a node of the target lacks the space. Requires feature level 9.
+        fn move_partition(
+            &self,
+            request: tonic::Request<crate::v1::MovePartitionRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::MovePartitionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Returns the unfinished partition moves, or the last move of each partition of one topic.
+        fn list_partition_moves(
+            &self,
+            request: tonic::Request<crate::v1::ListPartitionMovesRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListPartitionMovesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Cancels partition moves. A partition that has already switched to its target stays there.
+        fn cancel_partition_moves(
+            &self,
+            request: tonic::Request<crate::v1::CancelPartitionMovesRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CancelPartitionMovesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Starts the moves that distribute the bytes and the number of partitions evenly across the
+        /// shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
+        /// feature level 9.
+        fn rebalance_partitions(
+            &self,
+            request: tonic::Request<crate::v1::RebalancePartitionsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RebalancePartitionsResponse>,
             tonic::Status,
         >> + std::marker::Send;
         /// Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
@@ -9354,6 +9391,191 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RebalanceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Cluster/MovePartition" => {
+                    #[allow(non_camel_case_types)]
+                    struct MovePartitionSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<crate::v1::MovePartitionRequest>
+                    for MovePartitionSvc<T> {
+                        type Response = crate::v1::MovePartitionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::MovePartitionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::move_partition(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MovePartitionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Cluster/ListPartitionMoves" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListPartitionMovesSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<crate::v1::ListPartitionMovesRequest>
+                    for ListPartitionMovesSvc<T> {
+                        type Response = crate::v1::ListPartitionMovesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::ListPartitionMovesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::list_partition_moves(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListPartitionMovesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Cluster/CancelPartitionMoves" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelPartitionMovesSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<crate::v1::CancelPartitionMovesRequest>
+                    for CancelPartitionMovesSvc<T> {
+                        type Response = crate::v1::CancelPartitionMovesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::v1::CancelPartitionMovesRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::cancel_partition_moves(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelPartitionMovesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Cluster/RebalancePartitions" => {
+                    #[allow(non_camel_case_types)]
+                    struct RebalancePartitionsSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<crate::v1::RebalancePartitionsRequest>
+                    for RebalancePartitionsSvc<T> {
+                        type Response = crate::v1::RebalancePartitionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                crate::v1::RebalancePartitionsRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::rebalance_partitions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RebalancePartitionsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -12012,9 +12234,9 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
-        /// partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
-        /// more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
-        /// feature level 8.
+        /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
+        /// INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
+        /// repeat the call to keep waiting. Requires feature level 8.
         pub async fn add_shards(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AddShardsRequest>,
@@ -12062,6 +12284,111 @@ pub mod cluster_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "Rebalance"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
+        /// in the background; ListPartitionMoves has its progress and outcome. If the partition is already
+        /// moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
+        /// another one, or if a node of the target lacks the space. Requires feature level 9.
+        pub async fn move_partition(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::MovePartitionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::MovePartitionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Cluster/MovePartition",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Cluster", "MovePartition"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the unfinished partition moves, or the last move of each partition of one topic.
+        pub async fn list_partition_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::ListPartitionMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListPartitionMovesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Cluster/ListPartitionMoves",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Cluster", "ListPartitionMoves"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Cancels partition moves. A partition that has already switched to its target stays there.
+        pub async fn cancel_partition_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::CancelPartitionMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CancelPartitionMovesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Cluster/CancelPartitionMoves",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Cluster", "CancelPartitionMoves"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Starts the moves that distribute the bytes and the number of partitions evenly across the
+        /// shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
+        /// feature level 9.
+        pub async fn rebalance_partitions(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::RebalancePartitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::RebalancePartitionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Cluster/RebalancePartitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Cluster", "RebalancePartitions"));
             self.inner.unary(req, path, codec).await
         }
         /// Selects the replica moves that the cluster starts by itself. Running moves continue. Requires

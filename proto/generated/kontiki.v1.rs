@@ -18044,6 +18044,126 @@ pub mod rebalance_response {
         pub to: u32,
     }
 }
+/// A move of a partition from one shard to another.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionMove {
+    /// Name of the topic, queue or event store; empty if the caller may not see it.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(bool, tag = "3")]
+    pub is_queue: bool,
+    /// Counts the moves of this partition, from 1.
+    #[prost(uint64, tag = "4")]
+    pub number: u64,
+    #[prost(uint32, tag = "5")]
+    pub from_shard: u32,
+    #[prost(uint32, tag = "6")]
+    pub to_shard: u32,
+    #[prost(enumeration = "PartitionMoveState", tag = "7")]
+    pub state: i32,
+    /// Whether the move is decided, and the unused copy has been removed. Only then can the partition
+    /// move again.
+    #[prost(bool, tag = "8")]
+    pub finished: bool,
+    /// Human-readable reason why the move was canceled; otherwise empty.
+    #[prost(string, tag = "9")]
+    pub cancel_reason: ::prost::alloc::string::String,
+    /// Start of the move, in milliseconds since 1970; 0 if it is only planned.
+    #[prost(int64, tag = "10")]
+    pub started_ms: i64,
+    /// Size of the partition's records; absent if it is unknown, and once the move is decided.
+    #[prost(uint64, optional, tag = "11")]
+    pub size_bytes: ::core::option::Option<u64>,
+    /// Bytes that the target has received; absent unless the copy is in progress.
+    #[prost(uint64, optional, tag = "12")]
+    pub copied_bytes: ::core::option::Option<u64>,
+    /// Whether CancelPartitionMoves canceled the move. A tool should not start such a move again.
+    #[prost(bool, tag = "13")]
+    pub canceled_by_operator: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MovePartitionRequest {
+    /// Name of a topic, queue or event store.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// 0 for a queue or an event store.
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The target shard; 0 selects the least loaded other shard.
+    #[prost(uint32, tag = "3")]
+    pub shard: u32,
+    /// Return the planned move without starting it.
+    #[prost(bool, tag = "4")]
+    pub dry_run: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MovePartitionResponse {
+    /// Absent if the partition is already on the requested shard.
+    #[prost(message, optional, tag = "1")]
+    pub partition_move: ::core::option::Option<PartitionMove>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPartitionMovesRequest {
+    /// Name of a topic, queue or event store; empty for the unfinished moves of all of them.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPartitionMovesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<PartitionMove>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelPartitionMovesRequest {
+    /// Name of a topic, queue or event store; empty for all of them.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Absent for all partitions. Requires `topic`.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// Return the running moves without canceling them.
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CancelPartitionMovesResponse {
+    /// The moves that were running, in their state after the call.
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<PartitionMove>,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RebalancePartitionsRequest {
+    /// Return the planned moves without starting them.
+    #[prost(bool, tag = "1")]
+    pub dry_run: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RebalancePartitionsResponse {
+    /// The moves that this call started, or would start.
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<PartitionMove>,
+    /// Number of further planned moves, which must wait until others have finished.
+    #[prost(uint32, tag = "2")]
+    pub deferred_moves: u32,
+    /// Shards that the plan leaves out, because their leader did not report the sizes of their
+    /// partitions.
+    #[prost(uint32, repeated, tag = "3")]
+    pub unavailable_shards: ::prost::alloc::vec::Vec<u32>,
+    /// Shards that the plan could not fill, because one of their nodes lacks the space.
+    #[prost(uint32, repeated, tag = "4")]
+    pub full_shards: ::prost::alloc::vec::Vec<u32>,
+}
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetAutopilotRequest {
@@ -18207,6 +18327,46 @@ impl Severity {
             "SEVERITY_NOTICE" => Some(Self::Notice),
             "SEVERITY_WARNING" => Some(Self::Warning),
             "SEVERITY_CRITICAL" => Some(Self::Critical),
+            _ => None,
+        }
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PartitionMoveState {
+    Unspecified = 0,
+    /// The move is part of a dry run, and has not been started.
+    Planned = 1,
+    /// The source shard serves the partition, and copies it or waits for its turn.
+    Running = 2,
+    /// The target shard serves the partition.
+    Moved = 3,
+    /// The partition stays on the source shard.
+    Canceled = 4,
+}
+impl PartitionMoveState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PARTITION_MOVE_STATE_UNSPECIFIED",
+            Self::Planned => "PARTITION_MOVE_STATE_PLANNED",
+            Self::Running => "PARTITION_MOVE_STATE_RUNNING",
+            Self::Moved => "PARTITION_MOVE_STATE_MOVED",
+            Self::Canceled => "PARTITION_MOVE_STATE_CANCELED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PARTITION_MOVE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "PARTITION_MOVE_STATE_PLANNED" => Some(Self::Planned),
+            "PARTITION_MOVE_STATE_RUNNING" => Some(Self::Running),
+            "PARTITION_MOVE_STATE_MOVED" => Some(Self::Moved),
+            "PARTITION_MOVE_STATE_CANCELED" => Some(Self::Canceled),
             _ => None,
         }
     }
@@ -18444,9 +18604,9 @@ pub mod cluster_client {
             self.inner.unary(req, path, codec).await
         }
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
-        /// partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
-        /// more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
-        /// feature level 8.
+        /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
+        /// INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
+        /// repeat the call to keep waiting. Requires feature level 8.
         pub async fn add_shards(
             &mut self,
             request: impl tonic::IntoRequest<super::AddShardsRequest>,
@@ -18585,9 +18745,9 @@ pub mod cluster_server {
             tonic::Status,
         >;
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
-        /// partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
-        /// more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
-        /// feature level 8.
+        /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
+        /// INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
+        /// repeat the call to keep waiting. Requires feature level 8.
         async fn add_shards(
             &self,
             request: tonic::Request<super::AddShardsRequest>,

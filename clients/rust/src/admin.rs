@@ -111,6 +111,17 @@ calls! {
     LatestClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     /// Selects the replica moves that the cluster starts by itself.
     LatestClusterClient Always set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
+    /// Starts moving a partition, a queue or an event store to another shard.
+    LatestClusterClient IfNoEffect move_partition(MovePartitionRequest) -> MovePartitionResponse;
+    /// Returns the unfinished partition moves, or the last move of each partition of one topic.
+    LatestClusterClient Always list_partition_moves(ListPartitionMovesRequest)
+        -> ListPartitionMovesResponse;
+    /// Cancels running partition moves.
+    LatestClusterClient Always cancel_partition_moves(CancelPartitionMovesRequest)
+        -> CancelPartitionMovesResponse;
+    /// Starts the moves that spread partitions evenly over the shards, or only returns the plan.
+    LatestClusterClient IfNoEffect rebalance_partitions(RebalancePartitionsRequest)
+        -> RebalancePartitionsResponse;
     /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.
     LatestAccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
     /// Like [`Admin::describe_topic`], and reports each partition's last stable offset.

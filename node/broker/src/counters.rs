@@ -153,6 +153,9 @@ verbs! {
     SetAutopilot "set_autopilot" [Alter Cluster] ["cluster"],
     AddShards "add_shards" [Alter Cluster] ["cluster"],
     Rebalance "rebalance" [Alter Cluster] ["cluster"],
+    MovePartition "move_partition" [Alter Cluster] ["cluster"],
+    CancelPartitionMoves "cancel_partition_moves" [Alter Cluster] ["cluster"],
+    RebalancePartitions "rebalance_partitions" [Alter Cluster] ["cluster"],
     RaiseFeatureLevel "raise_feature_level" [Alter Cluster] ["cluster"],
     // A backup changes nothing, but is audited like a change because it exposes all data.
     BeginBackup "begin_backup" [Read Cluster] ["cluster"],

@@ -19,6 +19,7 @@
 //! | `conversion` | converted and decoded values for readers |
 //! | `hosts` | virtual hosts, their permissions and policies |
 //! | `cluster` | nodes and shards |
+//! | `moves` | moves of partitions between shards |
 //! | `connections` | client connections |
 //! | `access` | users, roles and rules |
 //! | `kafka_access` | Kafka's ACLs, SCRAM credentials and client quotas |
@@ -51,6 +52,7 @@ mod kafka_access;
 mod kafka_configs;
 mod log;
 mod lookups;
+mod moves;
 mod queues;
 mod redaction;
 mod replies;

@@ -20,6 +20,7 @@ mod key;
 mod lines;
 mod lookup;
 mod message;
+mod moves;
 mod output;
 mod position;
 mod produce;

@@ -93,7 +93,10 @@ fn definitions(repository: &Repository) -> (BTreeMap<u32, Definition>, Vec<Findi
                 None => constant_code(&text.code),
             };
             let Some((name, number)) = parsed else { continue };
-            if used.insert(number, Definition { name, path: source.path.clone(), line }).is_some() {
+            // The broker may have a constant for a rejection, under the same name.
+            let rejection = format!("STATE_{name}");
+            let earlier = used.insert(number, Definition { name, path: source.path.clone(), line });
+            if earlier.is_some_and(|earlier| earlier.name != rejection) {
                 findings.push(Finding::new(&source.path, line, format!("duplicate code {number}")));
             }
         }

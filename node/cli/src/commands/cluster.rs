@@ -35,8 +35,8 @@ pub enum ClusterCommand {
     RemoveNode(members::RemoveArgs),
     /// Add shards, so that more nodes can lead writes, and wait until they serve
     ///
-    /// New partitions and queues go to the least loaded shards; existing ones do not move. Shards
-    /// cannot be removed. The command can be repeated safely.
+    /// New partitions and queues go to the least loaded shards; `rebalance --partitions` moves
+    /// existing ones. Shards cannot be removed. The command can be repeated safely.
     AddShards(add_shards::AddShardsArgs),
     /// Move a shard's replicas to other nodes; new replicas catch up before old ones are removed
     ///
@@ -57,7 +57,7 @@ pub enum ClusterCommand {
         #[arg(long, value_name = "NODE")]
         to: u32,
     },
-    /// Distribute shards and leaders evenly across the nodes
+    /// Distribute shards and leaders evenly across the nodes, or partitions across the shards
     Rebalance(rebalance::RebalanceArgs),
     /// Show or set the mode of the autopilot, which moves replicas without an operator
     ///

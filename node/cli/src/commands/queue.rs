@@ -19,7 +19,7 @@ use super::message::{body, headers};
 use super::output::{self, counted, line};
 use super::position::timestamp_ms;
 use super::topic::{create_verb, print_result, setting, setting_rows};
-use super::{CommandError, Globals};
+use super::{CommandError, Globals, moves};
 
 /// Subcommands of `kontiki queue`.
 #[derive(Debug, Subcommand)]
@@ -54,6 +54,11 @@ pub enum QueueCommand {
         /// Queue name
         queue: String,
     },
+    /// Move a queue to another shard
+    ///
+    /// Clients notice a short pause; consumers and receipts stay valid. Waits for the move, and
+    /// exits with status 4 if it is canceled. Interrupting the command does not cancel the move.
+    Move(moves::QueueMoveArgs),
     /// Move messages to another queue, or from a dead-letter queue back to their source queues
     ///
     /// Only one redrive can run on a queue at a time. Interrupting the command cancels the redrive,
@@ -281,6 +286,7 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
             let text = format!("Purged {} from queue {queue}", counted(removed, "message"));
             print_result(json, &text, || json!({ "queue": queue, "removed": removed }))
         }
+        QueueCommand::Move(args) => moves::queue(&admin, args, json).await,
         QueueCommand::Redrive(args) => redrive::run(&admin, args, json).await,
         QueueCommand::Redrives { queue } => redrive::list(&admin, queue, json).await,
         QueueCommand::RedriveCancel { queue, redrive } => {

@@ -7,7 +7,7 @@ use kontiki_client::{Admin, latest, v1};
 use serde_json::{Value, json};
 
 use super::output::{self, counted, line};
-use super::{CommandError, Globals, lookup};
+use super::{CommandError, Globals, lookup, moves};
 
 const SETTINGS: &str = "\
 Settings (durations in milliseconds or with a unit: 12h, 7d; sizes in bytes or with a unit: 64MiB):
@@ -65,6 +65,11 @@ pub enum TopicCommand {
         #[arg(long, value_name = "NUMBER")]
         partitions: u32,
     },
+    /// Move a partition of a topic, or an event store, to another shard
+    ///
+    /// Clients notice a short pause. Waits for the move, and exits with status 4 if it is canceled.
+    /// Interrupting the command does not cancel the move.
+    Move(moves::TopicMoveArgs),
     /// Delete the oldest records of a partition
     DeleteRecords(DeleteRecordsArgs),
     /// Give up a record batch of a topic, queue or event store that is damaged on all replicas
@@ -165,6 +170,7 @@ pub(super) async fn run(command: TopicCommand, globals: &Globals) -> Result<(), 
             let text = format!("Topic {topic} now has {}", counted(partitions, "partition"));
             print_result(json, &text, || json!({ "topic": topic, "partitions": partitions }))
         }
+        TopicCommand::Move(args) => moves::topic(&admin, args, json).await,
         TopicCommand::DeleteRecords(args) => delete_records(&admin, args, json).await,
         TopicCommand::SkipDamaged(args) => skip_damaged(&admin, args, json).await,
         TopicCommand::Get(args) => Box::pin(lookup::get(&client, args, json)).await,

@@ -1,5 +1,7 @@
 //! `kontiki.v1.Cluster`: membership, shard placement, health and feature level.
 
+mod moves;
+
 use kontiki_broker::Error;
 use kontiki_broker::cluster::{
     AddShards, ClusterDescription, CopyDescription, MoveDescription, NodeDescription, Problem,
@@ -24,6 +26,12 @@ calls! {
         timed self::transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipResponse;
         timed self::add_shards(AddShardsRequest) -> AddShardsResponse;
         timed self::rebalance(RebalanceRequest) -> RebalanceResponse;
+        timed moves::move_partition(MovePartitionRequest) -> MovePartitionResponse;
+        timed moves::list_partition_moves(ListPartitionMovesRequest) -> ListPartitionMovesResponse;
+        timed moves::cancel_partition_moves(CancelPartitionMovesRequest)
+            -> CancelPartitionMovesResponse;
+        timed moves::rebalance_partitions(RebalancePartitionsRequest)
+            -> RebalancePartitionsResponse;
         timed self::set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
         timed self::raise_feature_level(RaiseFeatureLevelRequest) -> RaiseFeatureLevelResponse;
     }

@@ -30,6 +30,7 @@
 //! | `guarantees` | the examples of delivery guarantees in the documentation |
 //! | `membership` | adding and removing nodes under load |
 //! | `added_shards` | adding shards under load, and restoring the grown cluster |
+//! | `partition_moves` | moving partitions and queues to added shards |
 //! | `health` | the reports of the last node after two of three are killed |
 //! | `halted_shards` | a panic in `apply` on a data shard, the catalog, and one replica |
 //! | `self_recovery` | swapped addresses, and too many idle connections |
@@ -80,6 +81,7 @@ mod listeners;
 mod manual;
 mod membership;
 mod node_failures;
+mod partition_moves;
 mod queues;
 mod records;
 mod recovery;

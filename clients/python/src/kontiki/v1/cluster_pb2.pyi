@@ -126,6 +126,35 @@ SEVERITY_CRITICAL: Severity.ValueType  # 3
 """Part of the cluster does not work."""
 global___Severity = Severity
 
+class _PartitionMoveState:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _PartitionMoveStateEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_PartitionMoveState.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    PARTITION_MOVE_STATE_UNSPECIFIED: _PartitionMoveState.ValueType  # 0
+    PARTITION_MOVE_STATE_PLANNED: _PartitionMoveState.ValueType  # 1
+    """The move is part of a dry run, and has not been started."""
+    PARTITION_MOVE_STATE_RUNNING: _PartitionMoveState.ValueType  # 2
+    """The source shard serves the partition, and copies it or waits for its turn."""
+    PARTITION_MOVE_STATE_MOVED: _PartitionMoveState.ValueType  # 3
+    """The target shard serves the partition."""
+    PARTITION_MOVE_STATE_CANCELED: _PartitionMoveState.ValueType  # 4
+    """The partition stays on the source shard."""
+
+class PartitionMoveState(_PartitionMoveState, metaclass=_PartitionMoveStateEnumTypeWrapper): ...
+
+PARTITION_MOVE_STATE_UNSPECIFIED: PartitionMoveState.ValueType  # 0
+PARTITION_MOVE_STATE_PLANNED: PartitionMoveState.ValueType  # 1
+"""The move is part of a dry run, and has not been started."""
+PARTITION_MOVE_STATE_RUNNING: PartitionMoveState.ValueType  # 2
+"""The source shard serves the partition, and copies it or waits for its turn."""
+PARTITION_MOVE_STATE_MOVED: PartitionMoveState.ValueType  # 3
+"""The target shard serves the partition."""
+PARTITION_MOVE_STATE_CANCELED: PartitionMoveState.ValueType  # 4
+"""The partition stays on the source shard."""
+global___PartitionMoveState = PartitionMoveState
+
 @typing.final
 class DescribeClusterRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
@@ -811,6 +840,249 @@ class RebalanceResponse(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["moves", b"moves", "transfers", b"transfers"]) -> None: ...
 
 global___RebalanceResponse = RebalanceResponse
+
+@typing.final
+class PartitionMove(google.protobuf.message.Message):
+    """A move of a partition from one shard to another."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    IS_QUEUE_FIELD_NUMBER: builtins.int
+    NUMBER_FIELD_NUMBER: builtins.int
+    FROM_SHARD_FIELD_NUMBER: builtins.int
+    TO_SHARD_FIELD_NUMBER: builtins.int
+    STATE_FIELD_NUMBER: builtins.int
+    FINISHED_FIELD_NUMBER: builtins.int
+    CANCEL_REASON_FIELD_NUMBER: builtins.int
+    STARTED_MS_FIELD_NUMBER: builtins.int
+    SIZE_BYTES_FIELD_NUMBER: builtins.int
+    COPIED_BYTES_FIELD_NUMBER: builtins.int
+    CANCELED_BY_OPERATOR_FIELD_NUMBER: builtins.int
+    topic: builtins.str
+    """Name of the topic, queue or event store; empty if the caller may not see it."""
+    partition: builtins.int
+    is_queue: builtins.bool
+    number: builtins.int
+    """Counts the moves of this partition, from 1."""
+    from_shard: builtins.int
+    to_shard: builtins.int
+    state: global___PartitionMoveState.ValueType
+    finished: builtins.bool
+    """Whether the move is decided, and the unused copy has been removed. Only then can the partition
+    move again.
+    """
+    cancel_reason: builtins.str
+    """Human-readable reason why the move was canceled; otherwise empty."""
+    started_ms: builtins.int
+    """Start of the move, in milliseconds since 1970; 0 if it is only planned."""
+    size_bytes: builtins.int
+    """Size of the partition's records; absent if it is unknown, and once the move is decided."""
+    copied_bytes: builtins.int
+    """Bytes that the target has received; absent unless the copy is in progress."""
+    canceled_by_operator: builtins.bool
+    """Whether CancelPartitionMoves canceled the move. A tool should not start such a move again."""
+    def __init__(
+        self,
+        *,
+        topic: builtins.str = ...,
+        partition: builtins.int = ...,
+        is_queue: builtins.bool = ...,
+        number: builtins.int = ...,
+        from_shard: builtins.int = ...,
+        to_shard: builtins.int = ...,
+        state: global___PartitionMoveState.ValueType = ...,
+        finished: builtins.bool = ...,
+        cancel_reason: builtins.str = ...,
+        started_ms: builtins.int = ...,
+        size_bytes: builtins.int | None = ...,
+        copied_bytes: builtins.int | None = ...,
+        canceled_by_operator: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_copied_bytes", b"_copied_bytes", "_size_bytes", b"_size_bytes", "copied_bytes", b"copied_bytes", "size_bytes", b"size_bytes"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_copied_bytes", b"_copied_bytes", "_size_bytes", b"_size_bytes", "cancel_reason", b"cancel_reason", "canceled_by_operator", b"canceled_by_operator", "copied_bytes", b"copied_bytes", "finished", b"finished", "from_shard", b"from_shard", "is_queue", b"is_queue", "number", b"number", "partition", b"partition", "size_bytes", b"size_bytes", "started_ms", b"started_ms", "state", b"state", "to_shard", b"to_shard", "topic", b"topic"]) -> None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_copied_bytes", b"_copied_bytes"]) -> typing.Literal["copied_bytes"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_size_bytes", b"_size_bytes"]) -> typing.Literal["size_bytes"] | None: ...
+
+global___PartitionMove = PartitionMove
+
+@typing.final
+class MovePartitionRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    SHARD_FIELD_NUMBER: builtins.int
+    DRY_RUN_FIELD_NUMBER: builtins.int
+    topic: builtins.str
+    """Name of a topic, queue or event store."""
+    partition: builtins.int
+    """0 for a queue or an event store."""
+    shard: builtins.int
+    """The target shard; 0 selects the least loaded other shard."""
+    dry_run: builtins.bool
+    """Return the planned move without starting it."""
+    def __init__(
+        self,
+        *,
+        topic: builtins.str = ...,
+        partition: builtins.int = ...,
+        shard: builtins.int = ...,
+        dry_run: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["dry_run", b"dry_run", "partition", b"partition", "shard", b"shard", "topic", b"topic"]) -> None: ...
+
+global___MovePartitionRequest = MovePartitionRequest
+
+@typing.final
+class MovePartitionResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    PARTITION_MOVE_FIELD_NUMBER: builtins.int
+    @property
+    def partition_move(self) -> global___PartitionMove:
+        """Absent if the partition is already on the requested shard."""
+
+    def __init__(
+        self,
+        *,
+        partition_move: global___PartitionMove | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["partition_move", b"partition_move"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["partition_move", b"partition_move"]) -> None: ...
+
+global___MovePartitionResponse = MovePartitionResponse
+
+@typing.final
+class ListPartitionMovesRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: builtins.int
+    topic: builtins.str
+    """Name of a topic, queue or event store; empty for the unfinished moves of all of them."""
+    def __init__(
+        self,
+        *,
+        topic: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["topic", b"topic"]) -> None: ...
+
+global___ListPartitionMovesRequest = ListPartitionMovesRequest
+
+@typing.final
+class ListPartitionMovesResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    MOVES_FIELD_NUMBER: builtins.int
+    @property
+    def moves(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionMove]: ...
+    def __init__(
+        self,
+        *,
+        moves: collections.abc.Iterable[global___PartitionMove] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["moves", b"moves"]) -> None: ...
+
+global___ListPartitionMovesResponse = ListPartitionMovesResponse
+
+@typing.final
+class CancelPartitionMovesRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: builtins.int
+    PARTITION_FIELD_NUMBER: builtins.int
+    DRY_RUN_FIELD_NUMBER: builtins.int
+    topic: builtins.str
+    """Name of a topic, queue or event store; empty for all of them."""
+    partition: builtins.int
+    """Absent for all partitions. Requires `topic`."""
+    dry_run: builtins.bool
+    """Return the running moves without canceling them."""
+    def __init__(
+        self,
+        *,
+        topic: builtins.str = ...,
+        partition: builtins.int | None = ...,
+        dry_run: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_partition", b"_partition", "partition", b"partition"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_partition", b"_partition", "dry_run", b"dry_run", "partition", b"partition", "topic", b"topic"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_partition", b"_partition"]) -> typing.Literal["partition"] | None: ...
+
+global___CancelPartitionMovesRequest = CancelPartitionMovesRequest
+
+@typing.final
+class CancelPartitionMovesResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    MOVES_FIELD_NUMBER: builtins.int
+    @property
+    def moves(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionMove]:
+        """The moves that were running, in their state after the call."""
+
+    def __init__(
+        self,
+        *,
+        moves: collections.abc.Iterable[global___PartitionMove] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["moves", b"moves"]) -> None: ...
+
+global___CancelPartitionMovesResponse = CancelPartitionMovesResponse
+
+@typing.final
+class RebalancePartitionsRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    DRY_RUN_FIELD_NUMBER: builtins.int
+    dry_run: builtins.bool
+    """Return the planned moves without starting them."""
+    def __init__(
+        self,
+        *,
+        dry_run: builtins.bool = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["dry_run", b"dry_run"]) -> None: ...
+
+global___RebalancePartitionsRequest = RebalancePartitionsRequest
+
+@typing.final
+class RebalancePartitionsResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    MOVES_FIELD_NUMBER: builtins.int
+    DEFERRED_MOVES_FIELD_NUMBER: builtins.int
+    UNAVAILABLE_SHARDS_FIELD_NUMBER: builtins.int
+    FULL_SHARDS_FIELD_NUMBER: builtins.int
+    deferred_moves: builtins.int
+    """Number of further planned moves, which must wait until others have finished."""
+    @property
+    def moves(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionMove]:
+        """The moves that this call started, or would start."""
+
+    @property
+    def unavailable_shards(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """Shards that the plan leaves out, because their leader did not report the sizes of their
+        partitions.
+        """
+
+    @property
+    def full_shards(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """Shards that the plan could not fill, because one of their nodes lacks the space."""
+
+    def __init__(
+        self,
+        *,
+        moves: collections.abc.Iterable[global___PartitionMove] | None = ...,
+        deferred_moves: builtins.int = ...,
+        unavailable_shards: collections.abc.Iterable[builtins.int] | None = ...,
+        full_shards: collections.abc.Iterable[builtins.int] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["deferred_moves", b"deferred_moves", "full_shards", b"full_shards", "moves", b"moves", "unavailable_shards", b"unavailable_shards"]) -> None: ...
+
+global___RebalancePartitionsResponse = RebalancePartitionsResponse
 
 @typing.final
 class SetAutopilotRequest(google.protobuf.message.Message):

@@ -55,6 +55,26 @@ class ClusterStub(object):
                 request_serializer=kontiki_dot_v1_dot_cluster__pb2.RebalanceRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_cluster__pb2.RebalanceResponse.FromString,
                 )
+        self.MovePartition = channel.unary_unary(
+                '/kontiki.v1.Cluster/MovePartition',
+                request_serializer=kontiki_dot_v1_dot_cluster__pb2.MovePartitionRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_cluster__pb2.MovePartitionResponse.FromString,
+                )
+        self.ListPartitionMoves = channel.unary_unary(
+                '/kontiki.v1.Cluster/ListPartitionMoves',
+                request_serializer=kontiki_dot_v1_dot_cluster__pb2.ListPartitionMovesRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_cluster__pb2.ListPartitionMovesResponse.FromString,
+                )
+        self.CancelPartitionMoves = channel.unary_unary(
+                '/kontiki.v1.Cluster/CancelPartitionMoves',
+                request_serializer=kontiki_dot_v1_dot_cluster__pb2.CancelPartitionMovesRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_cluster__pb2.CancelPartitionMovesResponse.FromString,
+                )
+        self.RebalancePartitions = channel.unary_unary(
+                '/kontiki.v1.Cluster/RebalancePartitions',
+                request_serializer=kontiki_dot_v1_dot_cluster__pb2.RebalancePartitionsRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_cluster__pb2.RebalancePartitionsResponse.FromString,
+                )
         self.SetAutopilot = channel.unary_unary(
                 '/kontiki.v1.Cluster/SetAutopilot',
                 request_serializer=kontiki_dot_v1_dot_cluster__pb2.SetAutopilotRequest.SerializeToString,
@@ -116,9 +136,9 @@ class ClusterServicer(object):
 
     def AddShards(self, request, context):
         """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
-        partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
-        more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
-        feature level 8.
+        partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
+        INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
+        repeat the call to keep waiting. Requires feature level 8.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -126,6 +146,39 @@ class ClusterServicer(object):
 
     def Rebalance(self, request, context):
         """Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def MovePartition(self, request, context):
+        """Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
+        in the background; ListPartitionMoves has its progress and outcome. If the partition is already
+        moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
+        another one, or if a node of the target lacks the space. Requires feature level 9.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListPartitionMoves(self, request, context):
+        """Returns the unfinished partition moves, or the last move of each partition of one topic.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CancelPartitionMoves(self, request, context):
+        """Cancels partition moves. A partition that has already switched to its target stays there.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RebalancePartitions(self, request, context):
+        """Starts the moves that distribute the bytes and the number of partitions evenly across the
+        shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
+        feature level 9.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -190,6 +243,26 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.Rebalance,
                     request_deserializer=kontiki_dot_v1_dot_cluster__pb2.RebalanceRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_cluster__pb2.RebalanceResponse.SerializeToString,
+            ),
+            'MovePartition': grpc.unary_unary_rpc_method_handler(
+                    servicer.MovePartition,
+                    request_deserializer=kontiki_dot_v1_dot_cluster__pb2.MovePartitionRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_cluster__pb2.MovePartitionResponse.SerializeToString,
+            ),
+            'ListPartitionMoves': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListPartitionMoves,
+                    request_deserializer=kontiki_dot_v1_dot_cluster__pb2.ListPartitionMovesRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_cluster__pb2.ListPartitionMovesResponse.SerializeToString,
+            ),
+            'CancelPartitionMoves': grpc.unary_unary_rpc_method_handler(
+                    servicer.CancelPartitionMoves,
+                    request_deserializer=kontiki_dot_v1_dot_cluster__pb2.CancelPartitionMovesRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_cluster__pb2.CancelPartitionMovesResponse.SerializeToString,
+            ),
+            'RebalancePartitions': grpc.unary_unary_rpc_method_handler(
+                    servicer.RebalancePartitions,
+                    request_deserializer=kontiki_dot_v1_dot_cluster__pb2.RebalancePartitionsRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_cluster__pb2.RebalancePartitionsResponse.SerializeToString,
             ),
             'SetAutopilot': grpc.unary_unary_rpc_method_handler(
                     servicer.SetAutopilot,
@@ -345,6 +418,74 @@ class Cluster(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/Rebalance',
             kontiki_dot_v1_dot_cluster__pb2.RebalanceRequest.SerializeToString,
             kontiki_dot_v1_dot_cluster__pb2.RebalanceResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def MovePartition(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/MovePartition',
+            kontiki_dot_v1_dot_cluster__pb2.MovePartitionRequest.SerializeToString,
+            kontiki_dot_v1_dot_cluster__pb2.MovePartitionResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def ListPartitionMoves(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/ListPartitionMoves',
+            kontiki_dot_v1_dot_cluster__pb2.ListPartitionMovesRequest.SerializeToString,
+            kontiki_dot_v1_dot_cluster__pb2.ListPartitionMovesResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def CancelPartitionMoves(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/CancelPartitionMoves',
+            kontiki_dot_v1_dot_cluster__pb2.CancelPartitionMovesRequest.SerializeToString,
+            kontiki_dot_v1_dot_cluster__pb2.CancelPartitionMovesResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def RebalancePartitions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/RebalancePartitions',
+            kontiki_dot_v1_dot_cluster__pb2.RebalancePartitionsRequest.SerializeToString,
+            kontiki_dot_v1_dot_cluster__pb2.RebalancePartitionsResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

@@ -65,9 +65,9 @@ class ClusterStub:
         kontiki.v1.cluster_pb2.AddShardsResponse,
     ]
     """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
-    partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
-    more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
-    feature level 8.
+    partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
+    INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
+    repeat the call to keep waiting. Requires feature level 8.
     """
 
     Rebalance: grpc.UnaryUnaryMultiCallable[
@@ -75,6 +75,37 @@ class ClusterStub:
         kontiki.v1.cluster_pb2.RebalanceResponse,
     ]
     """Distributes shards and leaders evenly across the nodes. Returns the moves that it started."""
+
+    MovePartition: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.MovePartitionRequest,
+        kontiki.v1.cluster_pb2.MovePartitionResponse,
+    ]
+    """Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
+    in the background; ListPartitionMoves has its progress and outcome. If the partition is already
+    moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
+    another one, or if a node of the target lacks the space. Requires feature level 9.
+    """
+
+    ListPartitionMoves: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.ListPartitionMovesRequest,
+        kontiki.v1.cluster_pb2.ListPartitionMovesResponse,
+    ]
+    """Returns the unfinished partition moves, or the last move of each partition of one topic."""
+
+    CancelPartitionMoves: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.CancelPartitionMovesRequest,
+        kontiki.v1.cluster_pb2.CancelPartitionMovesResponse,
+    ]
+    """Cancels partition moves. A partition that has already switched to its target stays there."""
+
+    RebalancePartitions: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.RebalancePartitionsRequest,
+        kontiki.v1.cluster_pb2.RebalancePartitionsResponse,
+    ]
+    """Starts the moves that distribute the bytes and the number of partitions evenly across the
+    shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
+    feature level 9.
+    """
 
     SetAutopilot: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.SetAutopilotRequest,
@@ -140,9 +171,9 @@ class ClusterAsyncStub:
         kontiki.v1.cluster_pb2.AddShardsResponse,
     ]
     """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
-    partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
-    more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
-    feature level 8.
+    partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
+    INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
+    repeat the call to keep waiting. Requires feature level 8.
     """
 
     Rebalance: grpc.aio.UnaryUnaryMultiCallable[
@@ -150,6 +181,37 @@ class ClusterAsyncStub:
         kontiki.v1.cluster_pb2.RebalanceResponse,
     ]
     """Distributes shards and leaders evenly across the nodes. Returns the moves that it started."""
+
+    MovePartition: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.MovePartitionRequest,
+        kontiki.v1.cluster_pb2.MovePartitionResponse,
+    ]
+    """Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
+    in the background; ListPartitionMoves has its progress and outcome. If the partition is already
+    moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
+    another one, or if a node of the target lacks the space. Requires feature level 9.
+    """
+
+    ListPartitionMoves: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.ListPartitionMovesRequest,
+        kontiki.v1.cluster_pb2.ListPartitionMovesResponse,
+    ]
+    """Returns the unfinished partition moves, or the last move of each partition of one topic."""
+
+    CancelPartitionMoves: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.CancelPartitionMovesRequest,
+        kontiki.v1.cluster_pb2.CancelPartitionMovesResponse,
+    ]
+    """Cancels partition moves. A partition that has already switched to its target stays there."""
+
+    RebalancePartitions: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.RebalancePartitionsRequest,
+        kontiki.v1.cluster_pb2.RebalancePartitionsResponse,
+    ]
+    """Starts the moves that distribute the bytes and the number of partitions evenly across the
+    shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
+    feature level 9.
+    """
 
     SetAutopilot: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.SetAutopilotRequest,
@@ -229,9 +291,9 @@ class ClusterServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.cluster_pb2.AddShardsResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.AddShardsResponse]]:
         """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
-        partitions stay on their shards. Idempotent. Fails with INVALID (code 1330) if the cluster has
-        more shards than `total`. After UNKNOWN (code 1332), repeat the call to keep waiting. Requires
-        feature level 8.
+        partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
+        INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
+        repeat the call to keep waiting. Requires feature level 8.
         """
 
     @abc.abstractmethod
@@ -241,6 +303,45 @@ class ClusterServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.cluster_pb2.RebalanceResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.RebalanceResponse]]:
         """Distributes shards and leaders evenly across the nodes. Returns the moves that it started."""
+
+    @abc.abstractmethod
+    def MovePartition(
+        self,
+        request: kontiki.v1.cluster_pb2.MovePartitionRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.cluster_pb2.MovePartitionResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.MovePartitionResponse]]:
+        """Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
+        in the background; ListPartitionMoves has its progress and outcome. If the partition is already
+        moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
+        another one, or if a node of the target lacks the space. Requires feature level 9.
+        """
+
+    @abc.abstractmethod
+    def ListPartitionMoves(
+        self,
+        request: kontiki.v1.cluster_pb2.ListPartitionMovesRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.cluster_pb2.ListPartitionMovesResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.ListPartitionMovesResponse]]:
+        """Returns the unfinished partition moves, or the last move of each partition of one topic."""
+
+    @abc.abstractmethod
+    def CancelPartitionMoves(
+        self,
+        request: kontiki.v1.cluster_pb2.CancelPartitionMovesRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.cluster_pb2.CancelPartitionMovesResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.CancelPartitionMovesResponse]]:
+        """Cancels partition moves. A partition that has already switched to its target stays there."""
+
+    @abc.abstractmethod
+    def RebalancePartitions(
+        self,
+        request: kontiki.v1.cluster_pb2.RebalancePartitionsRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.cluster_pb2.RebalancePartitionsResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.RebalancePartitionsResponse]]:
+        """Starts the moves that distribute the bytes and the number of partitions evenly across the
+        shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
+        feature level 9.
+        """
 
     @abc.abstractmethod
     def SetAutopilot(

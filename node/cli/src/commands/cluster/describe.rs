@@ -4,13 +4,19 @@ use kontiki_client::{Admin, latest as v1};
 use serde_json::{Value, json};
 
 use super::{autopilot, health};
-use crate::commands::CommandError;
 use crate::commands::output::{self, format_duration, line, list};
+use crate::commands::{CommandError, moves};
+
+/// The feature level from which all nodes can list partition moves.
+const PARTITION_MOVES_LEVEL: u32 = 9;
 
 pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
     let cluster = admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await?;
+    let partition_moves = partition_moves(admin, &cluster).await;
     if json {
-        return output::json(&cluster_json(&cluster));
+        let mut document = cluster_json(&cluster);
+        document["partition_moves"] = partition_moves.as_deref().map(moves::print::json).into();
+        return output::json(&document);
     }
     line(&format!(
         "cluster {}, feature level {} (reported by node {}, version {})",
@@ -33,8 +39,29 @@ pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
     let columns = ["SHARD", "LEADER", "TERM", "VOTERS", "MOVING", "PARTITIONS", "HEALTH"];
     output::table(&columns, &shards)?;
     line("")?;
+    if let Some(partition_moves) = partition_moves.filter(|moves| !moves.is_empty()) {
+        moves::print::table(&partition_moves)?;
+        line("")?;
+    }
     autopilot::print(&cluster)?;
     health::print_problems(&cluster)
+}
+
+/// Returns the unfinished partition moves. A failure must not hide the rest of the description.
+async fn partition_moves(
+    admin: &Admin,
+    cluster: &v1::DescribeClusterResponse,
+) -> Option<Vec<v1::PartitionMove>> {
+    if cluster.feature_level < PARTITION_MOVES_LEVEL {
+        return Some(Vec::new());
+    }
+    match admin.latest().list_partition_moves(v1::ListPartitionMovesRequest::default()).await {
+        Ok(response) => Some(response.moves),
+        Err(error) => {
+            output::notice(&format!("cannot list partition moves: {}", error.message));
+            None
+        }
+    }
 }
 
 fn node_row(node: &v1::NodeDescription, time_ms: i64) -> Vec<String> {

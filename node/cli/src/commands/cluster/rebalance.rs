@@ -8,9 +8,9 @@ use kontiki_client::{Admin, latest as v1};
 use serde_json::{Value, json};
 
 use super::poll::{self, PollStatus};
-use crate::commands::CommandError;
 use crate::commands::globals::ms;
 use crate::commands::output::{self, line, list};
+use crate::commands::{CommandError, moves};
 
 /// An empty node that has been unreachable for this long is not awaited. It is less than the
 /// default time after which the autopilot empties a node.
@@ -22,9 +22,19 @@ pub struct RebalanceArgs {
     /// Show the planned moves without making them
     #[arg(long)]
     dry_run: bool,
-    /// Wait up to this long for all shard moves to complete, such as 10min
+    /// Wait up to this long for all moves to complete, such as 10min [default: do not wait; with
+    /// --partitions, no limit]
     #[arg(long, value_name = "TIME", value_parser = ms::<u64>, conflicts_with = "dry_run")]
     wait: Option<u64>,
+    /// Move partitions, queues and event stores between shards, instead of shards between nodes
+    #[arg(long)]
+    partitions: bool,
+    /// Cancel all running partition moves
+    #[arg(long, requires = "partitions", conflicts_with_all = ["wait", "detach"])]
+    cancel: bool,
+    /// Return as soon as the partition moves have started
+    #[arg(long, requires = "partitions", conflicts_with_all = ["wait", "dry_run"])]
+    detach: bool,
 }
 
 pub(super) async fn run(
@@ -33,6 +43,12 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<(), CommandError> {
     let dry_run = args.dry_run;
+    if args.cancel {
+        return moves::cancel(admin, None, dry_run, json).await;
+    }
+    if args.partitions {
+        return Box::pin(moves::rebalance(admin, dry_run, args.detach, args.wait, json)).await;
+    }
     if let Some(wait_ms) = args.wait {
         poll::until(admin, wait_ms, json, empty_nodes_status).await?;
     }

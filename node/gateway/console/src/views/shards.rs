@@ -1,17 +1,19 @@
-//! The shards page: leaders, replica states and replica moves.
+//! The shards page: leaders, replica states and the moves of replicas and partitions.
 
 mod autopilot;
+mod partition_moves;
 
 use kontiki_broker::Error;
 use kontiki_broker::cluster::{ReplicaDescription, ReplicaState, ShardDescription};
 use serde::Serialize;
 
 use self::autopilot::Autopilot;
+use self::partition_moves::PartitionMoves;
 use super::{Badge, sort_key};
 use crate::list::{Column, ListPage, ListQuery};
 use crate::request::{Route, ViewRequest, route};
 
-pub(super) const ROUTES: &[Route] = &[route!(Status "shards" => sync view)];
+pub(super) const ROUTES: &[Route] = &[route!(Status "shards" => view)];
 
 #[derive(Serialize)]
 struct Shards {
@@ -19,6 +21,7 @@ struct Shards {
     list: ListPage<Row>,
     /// Null if the user may not describe the cluster, or if the node knows no shards yet.
     autopilot: Option<Autopilot>,
+    partition_moves: PartitionMoves,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -45,14 +48,15 @@ const COLUMNS: [Column<Row>; 5] = [
     ("term", |row| row.term as f64),
 ];
 
-fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let query = ListQuery::parse(request.query)?;
     let cluster = request.session.overview()?;
+    let partition_moves = PartitionMoves::of(request.session.partition_moves_overview().await);
     let shards = cluster.as_ref().map(|cluster| cluster.shards.as_slice()).unwrap_or_default();
     let rows: Vec<Row> = shards.iter().map(row).collect();
     let list = query.select(rows.iter(), |row| &row.name, &COLUMNS, Row::clone)?;
     let autopilot = cluster.as_deref().filter(|_| !shards.is_empty()).map(Autopilot::of);
-    request.render(cluster.as_deref(), Shards { list, autopilot })
+    request.render(cluster.as_deref(), Shards { list, autopilot, partition_moves })
 }
 
 fn row(shard: &ShardDescription) -> Row {

@@ -30,8 +30,8 @@ pub(super) fn too_few_shards(description: &ClusterDescription) -> Option<Problem
     let shards = description.shards.len() - 1;
     (nodes > shards.max(replicas as usize)).then(|| {
         let text = format!("only {shards} of {nodes} nodes can lead writes, one for each shard");
-        let advice = "for more throughput, run `kontiki cluster add-shards --per-node 2`; shards \
-                      cannot be removed, and only new partitions and queues use added ones";
+        let advice = "for more throughput, run `kontiki cluster add-shards --per-node 2`, then \
+                      `kontiki cluster rebalance --partitions`; shards cannot be removed";
         Problem {
             since_ms: description.time_ms,
             ..problem(ProblemKind::TooFewShards, text, advice)

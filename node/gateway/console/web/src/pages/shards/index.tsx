@@ -1,4 +1,4 @@
-// The leader and replicas of each shard, and the moves of replicas.
+// The leader and replicas of each shard, and the moves of replicas and partitions.
 
 import type { VNode } from 'preact';
 import { Page } from '../../components/page';
@@ -6,6 +6,12 @@ import { type Column, List } from '../../components/table';
 import { Badges, Name, type Note } from '../../components/text';
 import { bytes, count } from '../../format';
 import { type Autopilot, AutopilotSection } from './autopilot';
+import { type PartitionMoves, PartitionMovesSection } from './partition-moves';
+
+interface Header {
+  autopilot: Autopilot | null;
+  partition_moves: PartitionMoves;
+}
 
 interface Shard {
   name: string;
@@ -77,10 +83,11 @@ export function ShardsPage(): VNode {
         label="Shards"
         columns={COLUMNS}
         rowKey={(shard) => shard.name}
-        header={({ autopilot }: { autopilot: Autopilot | null }) =>
+        header={({ autopilot, partition_moves }: Header) =>
           autopilot && (
             <>
               <AutopilotSection autopilot={autopilot} />
+              {partition_moves.total > 0 && <PartitionMovesSection {...partition_moves} />}
               <div class="heading">
                 <h2>Leaders and replicas</h2>
               </div>
