@@ -145,9 +145,10 @@ async fn produce_until(
 async fn rebalance(client: &Client) -> anyhow::Result<()> {
     let (admin, started) = (client.admin(), Instant::now());
     loop {
-        let health = admin.describe_cluster(v1::DescribeClusterRequest {}).await?.health;
-        let health = health.context("the node reports no cluster health")?;
-        if health.whole {
+        let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
+        let is_moving = cluster.shards.iter().any(|shard| !shard.moving.is_empty());
+        let health = cluster.health.context("the node reports no cluster health")?;
+        if health.whole && !is_moving {
             let plan = admin.rebalance(v1::RebalanceRequest { dry_run: false }).await?;
             if plan.moves.is_empty() && plan.transfers.is_empty() {
                 return Ok(());

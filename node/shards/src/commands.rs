@@ -248,8 +248,8 @@ impl Node {
     }
 
     /// Proposes an encoded command. Its order in the shard is fixed when this function returns,
-    /// before the future is polled. A command that [follows](shard::Command::followed_partition) its
-    /// partition to another shard loses that order.
+    /// before the future is polled. A command that follows its partition to another shard (see
+    /// [`shard::Command::followed_partition`]) loses that order.
     pub fn call(
         &self,
         shard: ShardId,

@@ -134,7 +134,8 @@ impl Mover<'_> {
             return Ok(());
         };
         for described in &metadata.topics {
-            for info in described.partitions.iter().filter(|info| info.leader != 0) {
+            // A node without a replica of the shard knows no epoch, and reports 0.
+            for info in described.partitions.iter().filter(|info| info.leader_epoch != 0) {
                 let (shard, epoch) = (info.shard, info.leader_epoch);
                 let report = Report { version: metadata.version, shard, epoch };
                 let added =

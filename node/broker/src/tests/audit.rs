@@ -133,6 +133,9 @@ async fn change_cluster(session: &Session) {
         session.set_autopilot(kontiki_state::catalog::AutopilotMode::Off);
         session.add_shards(2);
         session.rebalance(true);
+        session.move_partition(Default::default());
+        session.cancel_partition_moves(None, None, true);
+        session.rebalance_partitions(true);
         session.raise_feature_level(None);
         session.begin_backup();
         session.record_backup(1);

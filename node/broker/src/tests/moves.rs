@@ -20,6 +20,7 @@ use super::node::{TestNode, eventually, node, node_with_raft, record, records};
 use super::transactions::pipeline::keyed;
 use crate::produce::{Acks, Data, PartitionRecords, ProduceAck, RecordSet, Request};
 use crate::queues::{Action, NewMessage, Settle};
+use crate::records::DeleteTarget;
 use crate::transactions::Decision;
 use crate::transactions::unit::{Unit, UnitWrite};
 use crate::{Code, Error, Options, Routing};
@@ -205,7 +206,7 @@ async fn a_queue_keeps_its_leases_and_a_long_poll_continues() {
     assert_eq!(polled.len(), 1);
     assert_eq!(polled[0].body, "second");
     for receipt in [leased.receipt, polled[0].receipt.clone()] {
-        let settle = Settle { receipt, action: Action::Ack, cause: None };
+        let settle = Settle { receipt, action: Action::Acknowledge, cause: None };
         node.session.settle("q", vec![settle]).await.unwrap().remove(0).unwrap();
     }
     sleep(LONG).await;
@@ -223,7 +224,8 @@ async fn changes_of_records_and_settings_during_the_copy_reach_the_target() {
     node.session.alter_topic("t", set, Vec::new(), false).await.unwrap();
     written.push(numbered(40, 50_000));
     write(&node, &written[40], Acks::Quorum, None).await.unwrap();
-    node.session.delete_records("t", 0, Some(30)).await.unwrap();
+    let head = DeleteTarget { topic: "t".to_owned(), partition: 0, before: Some(30) };
+    node.session.delete_records(vec![head]).await.unwrap().remove(0).unwrap();
     assert_eq!(moved.outcome().await, MoveOutcome::Committed);
     assert_eq!(node.state("t", 0).unwrap().settings.retention_ms, 987_654_321);
     let page = node.fetch("t", &[(0, 30)], Duration::ZERO).await.remove(0).unwrap();

@@ -62,11 +62,12 @@ struct BatchTask<T: BatchedCall> {
 }
 
 impl<T: BatchedCall> BatchTask<T> {
-    async fn run(mut self, location: PartitionLocation, first: T) {
+    async fn run(mut self, mut location: PartitionLocation, first: T) {
         let mut all = vec![first];
         while !all.is_empty() {
             T::propose(Arc::clone(&self.queues), location, all).await;
             all = self.next(location);
+            location.shard = self.queues.node.shard_of(location.partition, location.shard);
         }
     }
 

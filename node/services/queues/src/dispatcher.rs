@@ -122,7 +122,7 @@ impl Queues {
             checked_revision: None,
             credits: Credits::default(),
             consumers: self.consumers.get_or_create(queue, replica.id(), term),
-            slot: self.prepared.open(queue),
+            slot: self.prepared.open(replica.id(), queue),
             pace: Arc::clone(&pace),
             term,
             opened: Instant::now(),

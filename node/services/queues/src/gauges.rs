@@ -168,7 +168,9 @@ impl Gauges {
             let name = queues.node.catalog.read(|catalog| name_of(catalog, *queue))?;
             let (view, space) = shard.view();
             let partition = partitions::partition(view.as_ref(), space, *queue).ok()??;
-            let state = rows::queue(view.as_ref(), space, *queue).ok()??;
+            let state = rows::queue(view.as_ref(), space, *queue)
+                .ok()?
+                .filter(|_| !partition.is_moving())?;
             let first = partition.first_base_offset;
             let oldest = rows::batches(view.as_ref(), space, *queue, first, 1).ok()?;
             let oldest_ms =
@@ -249,8 +251,12 @@ impl GaugeScan {
                 None => (ShardId(next.0 + 1), None),
             };
             ends += usize::from(page.is_empty());
-            lengths
-                .extend(page.iter().map(|(queue, state)| (*queue, (*next, rank(*queue, state)))));
+            let is_moving = |queue| {
+                let partition = partitions::partition(view.as_ref(), space, queue);
+                partition.is_ok_and(|it| it.is_some_and(|state| state.is_moving()))
+            };
+            let hosted = page.iter().filter(|(queue, _)| !is_moving(*queue));
+            lengths.extend(hosted.map(|(queue, state)| (*queue, (*next, rank(*queue, state)))));
             if lengths.len() > limit + PAGE {
                 keep_top(&mut lengths, limit);
             }

@@ -27,6 +27,8 @@ use std::sync::Arc;
 use kontiki_raft::Shard;
 use kontiki_shards::{Code, Error, Kind, is_ready_leader};
 use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::partition::moves::Stage;
+use kontiki_state::partition::read as partitions;
 pub(super) use kontiki_state::queue::read::MISSING_TARGET;
 use kontiki_state::queue::read::{self as rows, OutboxRow};
 use kontiki_state::queue::{
@@ -135,6 +137,7 @@ pub(super) async fn transfer_head(
     queue: PartitionId,
 ) -> Result<Step, Error> {
     let Some(source) = Source::of(queues, shard, queue) else { return Ok(Step::default()) };
+    source.check_unsealed()?;
     let Some((route, messages)) = source.head()? else { return Ok(Step::default()) };
     if let Some(target) = source.blocked_by(queues, &route, &messages[0].outgoing)? {
         return source.park(queues, &route, &messages, vec![target], None).await;
@@ -206,6 +209,15 @@ impl<'a> Source<'a> {
             let is_deleted = !found.is_active();
             Some(Self { shard, queue, topic: found.topic, name, settings, is_deleted })
         })
+    }
+
+    /// Fails from shortly before a move seals the queue. A transfer could then not be confirmed,
+    /// and a topic would store the repeat.
+    fn check_unsealed(&self) -> Result<(), Error> {
+        let (view, space) = self.shard.view();
+        let state = partitions::partition(view.as_ref(), space, self.queue)?;
+        let stage = state.and_then(|state| state.move_stage());
+        if matches!(stage, None | Some((_, Stage::Copying))) { Ok(()) } else { Err(Error::moved()) }
     }
 
     /// Returns the oldest outgoing messages that have the same destination.
@@ -296,11 +308,15 @@ impl<'a> Source<'a> {
     fn has_parked(&self, target: PartitionId) -> Result<bool, Error> {
         let (view, space) = self.shard.view();
         let state = rows::queue(view.as_ref(), space, self.queue)?;
-        if state.is_none_or(|state| state.parked == 0) {
-            return Ok(false);
+        let has_parked = state.is_some_and(|state| state.parked > 0)
+            && !rows::parked(view.as_ref(), space, self.queue, (target, 0), 1)?.is_empty();
+        // If a move has removed the rows, a later message would overtake the parked ones, which
+        // their target would then drop as duplicates.
+        let partition = partitions::partition(view.as_ref(), space, self.queue)?;
+        if partition.is_some_and(|state| state.is_moving()) {
+            return Err(Error::moved());
         }
-        let first = rows::parked(view.as_ref(), space, self.queue, (target, 0), 1)?;
-        Ok(!first.is_empty())
+        Ok(has_parked)
     }
 
     /// Keeps messages for a later retry, because the queues in `targets` do not accept them now.

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use kontiki_raft::{Pending, Shard};
 use kontiki_state::queue::ConsumerWakeup;
-use kontiki_storage::id::PartitionId;
+use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::oneshot;
 
 /// The lease commands that wait to be submitted when messages arrive, by queue.
@@ -31,6 +31,8 @@ struct QueueEntry {
     /// Id of the task that serves the queue's receive requests. A new task may start before the old
     /// one has exited.
     dispatcher: u64,
+    /// The shard on which that task serves the queue.
+    shard: ShardId,
     order: Option<LeaseCommand>,
     missed: MissedTriggers,
 }
@@ -59,11 +61,11 @@ impl PreparedLeases {
 
     /// Registers the task that serves a queue's receive requests. Returns the slot in which that
     /// task stores its next lease command; dropping the slot unregisters the task.
-    pub(crate) fn open(self: &Arc<Self>, queue: PartitionId) -> PreparedSlot {
+    pub(crate) fn open(self: &Arc<Self>, shard: ShardId, queue: PartitionId) -> PreparedSlot {
         let dispatcher = self.dispatchers.fetch_add(1, Ordering::Relaxed);
         self.lock().insert(
             queue,
-            QueueEntry { dispatcher, order: None, missed: MissedTriggers::default() },
+            QueueEntry { dispatcher, shard, order: None, missed: MissedTriggers::default() },
         );
         PreparedSlot(SlotKey { prepared: Arc::clone(self), queue, dispatcher })
     }
@@ -76,7 +78,7 @@ impl PreparedLeases {
     /// Submits the queue's prepared lease command, if any. Call it right after submitting a command
     /// that may make messages available.
     pub(crate) fn submit_after(&self, replica: &Shard, brings: ConsumerWakeup) {
-        let Some(order) = self.take(brings) else { return };
+        let Some(order) = self.take(replica.id(), brings) else { return };
         let pending = replica.submit(order.command, Vec::new());
         // If the task that serves receive requests has exited, the leased messages stay undelivered
         // until their leases expire.
@@ -85,10 +87,10 @@ impl PreparedLeases {
 
     /// Takes the queue's prepared lease command if the event `brings` should trigger it. Otherwise
     /// remembers the event, so that the next lease command is submitted at once.
-    fn take(&self, brings: ConsumerWakeup) -> Option<LeaseCommand> {
+    fn take(&self, shard: ShardId, brings: ConsumerWakeup) -> Option<LeaseCommand> {
         let (ConsumerWakeup::Messages(queue) | ConsumerWakeup::Unblocked(queue)) = brings;
         let mut queues = self.lock();
-        let entry = queues.get_mut(&queue)?;
+        let entry = queues.get_mut(&queue).filter(|entry| entry.shard == shard)?;
         let order = entry.order.take_if(|order| match brings {
             ConsumerWakeup::Messages(_) => true,
             ConsumerWakeup::Unblocked(_) => order.turns,
@@ -197,17 +199,17 @@ mod tests {
     #[test]
     fn a_trigger_missed_by_a_busy_dispatcher_prevents_preparing() {
         let (prepared, queue) = (Arc::new(PreparedLeases::default()), PartitionId(1));
-        let slot = prepared.open(queue);
+        let slot = prepared.open(ShardId(1), queue);
         let prepare = |turns| slot.prepare(Bytes::new(), turns).is_some();
         assert!(prepare(true));
         assert!(
-            prepared.take(ConsumerWakeup::Messages(queue)).is_none(),
+            prepared.take(ShardId(1), ConsumerWakeup::Messages(queue)).is_none(),
             "the command was canceled"
         );
         assert!(!prepare(false), "an enqueue is in flight with no lease command after it");
         slot.clear_missed();
         assert!(prepare(true));
-        assert!(prepared.take(ConsumerWakeup::Unblocked(queue)).is_none());
+        assert!(prepared.take(ShardId(1), ConsumerWakeup::Unblocked(queue)).is_none());
         assert!(prepare(false) && !prepare(true), "a missed settlement matters only with `turns`");
     }
 }

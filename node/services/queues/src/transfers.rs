@@ -212,7 +212,7 @@ impl TransferState {
                     // catalog does not list it.
                     Ok(_) => {}
                     // A damaged batch is logged once, when it is found.
-                    Err(error) if error.is_damaged_batch() => {}
+                    Err(error) if error.is_damaged_batch() || error.is_moved() => {}
                     Err(error) => tracing::warn!(
                         %queue, %error,
                         "failed to transfer messages to another queue; keeping them and retrying"

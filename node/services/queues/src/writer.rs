@@ -66,7 +66,8 @@ impl Queues {
         let propose = |deadline| {
             let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
             let options = ProposeOptions { brings, ..options };
-            self.node.call(location.shard, command.clone(), payloads.clone(), options)
+            let shard = self.node.shard_of(location.partition, location.shard);
+            self.node.call(shard, command.clone(), payloads.clone(), options)
         };
         let mut reply = propose(deadline).await;
         while reply.as_ref().is_err_and(|error| error.kind == Kind::Unknown)

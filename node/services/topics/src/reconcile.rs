@@ -147,6 +147,9 @@ impl Reconciler {
                     (true, DesiredState::Live { settings_version }) => {
                         known.insert(item.partition, settings_version);
                     }
+                    (true, DesiredState::Deleted) if is_moving(node, item.partition) => {
+                        settled = false
+                    }
                     (true, DesiredState::Deleted) => {
                         known.remove(&item.partition);
                         purged.entry(item.topic).or_default().push(item.partition);
@@ -171,6 +174,11 @@ impl Reconciler {
         }
         settled
     }
+}
+
+/// Whether a partition has an unfinished move, so that the catalog would refuse to forget it.
+fn is_moving(node: &Node, partition: PartitionId) -> bool {
+    node.catalog.read(|it| it.partition_move(partition).is_some_and(|last| !last.is_finished()))
 }
 
 /// Raises a shard to the cluster's feature level. Returns whether the shard is at that level.

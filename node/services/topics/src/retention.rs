@@ -268,9 +268,10 @@ fn retention_command(
     else {
         return Ok(partition::Command::Retain { partition, limit });
     };
-    let (view, space) = shard.view();
+    // A move or a deletion may remove the batches meanwhile.
+    let (view, space) = (shard.snapshot_view(), shard.view().1);
     let state = read::partition(view.as_ref(), space, partition)?;
-    let before = state.map_or(Ok(Offset(0)), |state| {
+    let before = state.filter(|state| state.is_live()).map_or(Ok(Offset(0)), |state| {
         read::retained_from(view.as_ref(), space, partition, &state, now_ms, limit)
     })?;
     Ok(partition::Command::DeleteRecords { partition, before: Some(before), limit })

@@ -191,7 +191,7 @@ impl Ticket {
         Ok(if reply.is_empty() { None } else { Some(decode_outcome(&reply)?) })
     }
 
-    /// Sends the append in its turn, with a number of at least `moves_min`, until it is not refused.
+    /// Sends the append in its turn, with a number of at least `moves_min`, until it is admitted.
     async fn hold(mut self, mut moves_min: u64) -> Result<Option<Outcome>, Error> {
         if self.request.options.ack == Ack::Accepted {
             self.request.options.ack = Ack::Applied;

@@ -29,6 +29,7 @@ use kontiki_storage::batch::WriteBatch;
 
 use self::place_shard::mark_lost;
 use self::subscription::set_label;
+use self::suspend::resume;
 use super::{Catalog, Command, Reply};
 use crate::catalog::effect::Effect;
 use crate::rejection::Rejection;
@@ -137,9 +138,7 @@ impl Catalog {
             }
             Command::Bind(bind) => bind::bind(self, stamp, bind, batch),
             Command::Unbind { route } => bind::unbind(self, route, batch),
-            Command::ResumeBinding { binding, queue } => {
-                suspend::resume(self, *binding, *queue, batch)
-            }
+            Command::ResumeBinding { binding, queue } => resume(self, *binding, *queue, batch),
             Command::CreateSubscription(create) => subscription::create(self, stamp, create, batch),
             Command::DeleteSubscription { name } => subscription::delete(self, name, batch),
             Command::SetFeedLabel { name, label } => set_label(self, name, label, batch),

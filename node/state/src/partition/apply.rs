@@ -52,9 +52,19 @@ impl Partitions {
         queues: &mut dyn QueueHooks,
         mut context: Context<'_>,
         append: &Append,
-        source: AppendSource,
-        number: u64,
+        command: &Command,
     ) -> Result<Reply, ApplyError> {
+        let (wall_ms, resumes, number) = if let Command::AppendAt { wall_ms, .. } = *command {
+            (Some(wall_ms), false, 0)
+        } else if let Command::AppendResuming { wall_ms, .. } = *command {
+            (wall_ms, true, 0)
+        } else if let Command::AppendMoved { wall_ms, resumes, moves, .. } = *command {
+            (wall_ms, resumes, moves)
+        } else {
+            (None, false, 0)
+        };
+        let plain = wall_ms.map_or(AppendSource::Producer, AppendSource::ProducerAt);
+        let source = if resumes { AppendSource::Resuming(wall_ms) } else { plain };
         let partition = append.partition;
         Move { machine: self, queues, context: context.reborrow(), partition, number }
             .admit_append()?;
@@ -68,20 +78,10 @@ impl Partitions {
         command: &Command,
     ) -> Result<Reply, ApplyError> {
         match command {
-            Command::Append(append) => {
-                self.append(queues, context, append, AppendSource::Producer, 0)
-            }
-            Command::AppendAt { append, wall_ms } => {
-                self.append(queues, context, append, AppendSource::ProducerAt(*wall_ms), 0)
-            }
-            Command::AppendResuming { append, wall_ms } => {
-                self.append(queues, context, append, AppendSource::Resuming(*wall_ms), 0)
-            }
-            &Command::AppendMoved { ref append, wall_ms, resumes, moves } => {
-                let plain = wall_ms.map_or(AppendSource::Producer, AppendSource::ProducerAt);
-                let source = if resumes { AppendSource::Resuming(wall_ms) } else { plain };
-                self.append(queues, context, append, source, moves)
-            }
+            Command::Append(append)
+            | Command::AppendAt { append, .. }
+            | Command::AppendResuming { append, .. }
+            | Command::AppendMoved { append, .. } => self.append(queues, context, append, command),
             &Command::Move { partition, number, ref step } => {
                 Move { machine: self, queues, context: context.reborrow(), partition, number }
                     .apply(step)

@@ -4,7 +4,7 @@
 //! and later follows the decision. `docs/design/moves.md` describes the protocol.
 
 use bytes::Bytes;
-use kontiki_storage::engine::{Order, ScanLimit};
+use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, range};
@@ -15,6 +15,9 @@ use crate::partition::{PartitionState, Phase};
 
 /// The number of rows at each end of a key range that [`digest`] covers.
 const DIGESTED_ROWS: usize = 128;
+/// In a partition that has stored more records than this, a scan could hit too many tombstones.
+/// [`digest`] then covers only the newest batches and a queue's counters.
+const SCANNED_RECORDS_MAX: u64 = 50_000;
 
 /// The moves of a partition, as one shard knows them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
@@ -231,9 +234,21 @@ impl PartitionState {
 ///
 /// # Errors
 /// Fails on a storage error.
-pub fn digest(view: &dyn View, space: Space, partition: PartitionId) -> Result<Vec<u8>, Error> {
+pub fn digest(
+    view: &dyn View,
+    space: Space,
+    partition: PartitionId,
+    sealed: &PartitionState,
+) -> Result<Vec<u8>, Error> {
     let (mut rows, limit) = (Vec::new(), ScanLimit { rows: DIGESTED_ROWS, bytes: usize::MAX });
-    for range in key::partition_ranges(space, partition) {
+    let end = sealed.log_end_offset;
+    let ranges = if end.0 > SCANNED_RECORDS_MAX {
+        let newest = key::batches(space, partition, Offset(end.0 - DIGESTED_ROWS as u64), end);
+        vec![newest, KeyRange::prefix(&key::queue::queue(space, partition))]
+    } else {
+        key::partition_ranges(space, partition).collect()
+    };
+    for range in ranges {
         let first = view.scan(Family::State, range.clone(), Order::Forward, limit)?;
         let rest = first.get(DIGESTED_ROWS - 1).map(|(last, _)| range.after(last));
         rows.extend(first);

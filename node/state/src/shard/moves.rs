@@ -11,13 +11,13 @@ use crate::rejection::Rejection;
 impl Command {
     /// Returns the partition of a command that may be repeated on another shard after a move.
     ///
-    /// Appends do not qualify, because their order must be kept. Nor do the commands of a leader's
-    /// background work: they may rest on rows that the move has partly removed.
+    /// Appends do not qualify, because their order must be kept. Nor do the commands that a leader
+    /// issues itself: they rest on, or are followed by, reads of rows that the move removes.
     #[must_use]
     pub fn followed_partition(&self) -> Option<PartitionId> {
         use partition::Command as P;
         use queue::Command as Q;
-        let is_background = matches!(
+        let is_leaders = matches!(
             self,
             Self::Partition(
                 P::Retain { .. }
@@ -29,13 +29,15 @@ impl Command {
                     | P::EraseRecords(_)
             ) | Self::Queue(
                 Q::Tick { .. }
+                    | Q::Acquire { .. }
+                    | Q::Reacquire { .. }
                     | Q::Transferred { .. }
                     | Q::Park(_)
                     | Q::StepRedrive { .. }
                     | Q::SetDemand { .. }
             )
         );
-        self.partition().filter(|_| !is_background)
+        self.partition().filter(|_| !is_leaders)
     }
 
     /// Returns the partition of a command that names exactly one, other than an append or a move.

@@ -154,12 +154,14 @@ impl Log {
         let CoalescedBatch { location, name, settings, mut pending } = batch;
         pending.retain(|pending| pending.claim.take());
         let partition = location.partition;
-        let guard = InFlightGuard { log: Arc::clone(self), partition };
+        // Dropping the guard takes a lock that the caller may hold. So only a running task creates
+        // it: a runtime that is shutting down drops a new task at once.
+        let log = Arc::clone(self);
+        let guard = move || InFlightGuard { log, partition };
         let deadline = pending.iter().map(|pending| pending.deadline).max();
         let deadline = deadline.unwrap_or_else(|| self.node.default_deadline());
         if pending.is_empty() {
-            // Dropping `guard` takes a lock that the caller may hold, so drop it in another task.
-            tokio::spawn(async move { drop(guard) });
+            tokio::spawn(async move { drop(guard()) });
             return;
         }
         let mut counts = Vec::with_capacity(pending.len());
@@ -175,8 +177,7 @@ impl Log {
         let set = RecordSet { records, compression, producer: None };
         let write = self.propose_set(location, name, &settings, set, deadline, None);
         tokio::spawn(async move {
-            // Dropping `guard` takes a lock that the caller may hold, so drop it in this task.
-            let _guard = guard;
+            let _guard = guard();
             let outcome = match write {
                 Ok(write) => write.outcome(deadline).await,
                 Err(error) => Err(error),

@@ -289,7 +289,7 @@ pub(crate) async fn serve_heartbeat(
 
 /// Returns the consumer statistics of a queue that this node leads.
 pub(crate) fn stats(queues: &Queues, leader: &Shard, queue: PartitionId) -> ConsumerStats {
-    let known = queues.consumers.tracker(queue).map(|tracker| {
+    let known = queues.consumers.tracker_on(leader.id(), queue).map(|tracker| {
         let registry = tracker.lock_term(leader.role().term);
         (registry.stats(Instant::now()), registry.contains(""))
     });

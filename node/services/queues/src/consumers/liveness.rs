@@ -96,7 +96,7 @@ fn find_idle(
     for &((queue, key), ref id, since) in &round.due {
         let Some(settings) = queues.queue_settings(queue) else { continue };
         let timeout = millis(settings.consumer_timeout_ms());
-        let tracker = queues.consumers.tracker(queue);
+        let tracker = queues.consumers.tracker_on(shard, queue);
         let last_seen = tracker.and_then(|it| it.lock_term(leadership.term).last_seen(now, id));
         let mut until = last_seen.map_or(since, |seen| seen.max(since)) + timeout;
         if settings.is_transient() && leadership.has_inherited {

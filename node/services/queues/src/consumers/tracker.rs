@@ -117,7 +117,7 @@ impl Consumers {
 
     /// Forgets a queue's consumers as an election on `shard` would.
     pub fn reset(&self, shard: ShardId, queue: PartitionId) {
-        if let Some(tracker) = self.tracker(queue).filter(|tracker| tracker.shard() == shard) {
+        if let Some(tracker) = self.tracker_on(shard, queue) {
             let mut registry = tracker.lock();
             *registry = ConsumerRegistry::new(registry.term, Instant::now());
         }
@@ -126,6 +126,11 @@ impl Consumers {
     /// Returns the object that tracks a queue's consumers, if there is one.
     pub fn tracker(&self, queue: PartitionId) -> Option<Arc<ConsumerTracker>> {
         self.0.lock().expect("nothing panics under this lock").get(&queue).cloned()
+    }
+
+    /// Like [`tracker`](Self::tracker), unless it belongs to another shard because of a move.
+    pub fn tracker_on(&self, shard: ShardId, queue: PartitionId) -> Option<Arc<ConsumerTracker>> {
+        self.tracker(queue).filter(|tracker| tracker.shard() == shard)
     }
 
     /// Returns the queues that [requested a consumer check](ConsumerTracker::wake) since the last

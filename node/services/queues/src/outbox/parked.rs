@@ -49,6 +49,7 @@ pub(crate) async fn retry_parked(
 ) -> Result<(Step, u64), Error> {
     let nothing = (Step::default(), from.number);
     let Some(source) = Source::of(queues, shard, queue) else { return Ok(nothing) };
+    source.check_unsealed()?;
     let (view, space) = shard.view();
     let position = (from.target, from.number);
     let limit = from.batch_size.max(if from.target == NO_ROUTE { NO_ROUTE_BATCH_MIN } else { 1 });

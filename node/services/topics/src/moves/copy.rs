@@ -9,11 +9,12 @@ use bytes::Bytes;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::moves::{ChangedKeys, Tracking};
 use kontiki_shards::{Error, Routing};
-use kontiki_state::partition::decode_batch;
 use kontiki_state::partition::moves::{ChangedRow, Changes, ClearedRange, Step};
+use kontiki_state::partition::{PartitionState, decode_batch};
 use kontiki_storage::Family;
+use kontiki_storage::blocking;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
-use kontiki_storage::id::{Offset, SegmentId, ShardId};
+use kontiki_storage::id::{SegmentId, ShardId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use tokio::time::Instant;
@@ -31,6 +32,16 @@ const ROWS_MAX: usize = 2_048;
 /// The first pass sends the changed rows whenever their keys use this much memory.
 const TRACKED_BYTES: usize = 256 << 10;
 
+/// The copy is given up after this many passes in a row that each take longer than the previous one
+/// and than [`LONG_PASS`]. It would otherwise fill the target's disks without ever catching up.
+const GROWING_PASSES_MAX: u32 = 5;
+const LONG_PASS: Duration = Duration::from_secs(2);
+
+/// Returns the reason for canceling the move of a partition whose writers outpace the copy.
+pub(super) fn too_busy() -> Error {
+    conflict("the partition changes faster than it can be copied: move it at a lower load")
+}
+
 /// One attempt to copy a partition.
 pub(super) struct Copier<'a> {
     steps: Steps<'a>,
@@ -44,23 +55,40 @@ pub(super) struct Copier<'a> {
     changes: Changes,
     payloads: Vec<Bytes>,
     bytes: usize,
+    /// The number of rows in the last command, so that scans do not read many more.
+    sent_rows: usize,
+    /// The duration of the last pass, and the number of long passes in a row that each took longer.
+    trend: (Duration, u32),
 }
 
 impl<'a> Copier<'a> {
-    /// `tracking` must have begun before `log_end` was read.
+    /// `tracking` must have begun before `state` was read.
     pub(super) fn new(
         (steps, reading): (Steps<'a>, ReadContext<'a>),
         (target, attempt): (ShardId, u64),
         tracking: Tracking,
-        log_end: Offset,
+        state: &PartitionState,
     ) -> Self {
         let space = reading.replica.view().1;
         let mut unread: VecDeque<_> = key::partition_ranges(space, steps.partition).collect();
         // Later batches count as changes, so that the rate limit does not apply to them.
-        unread[0] = key::batches(space, steps.partition, Offset(0), log_end);
+        unread[0] =
+            key::batches(space, steps.partition, state.first_base_offset, state.log_end_offset);
         let changes = Changes { attempt, ..Changes::default() };
         let (payloads, bytes) = (Vec::new(), 0);
-        Self { steps, reading, target, space, tracking, unread, changes, payloads, bytes }
+        Self {
+            steps,
+            reading,
+            target,
+            space,
+            tracking,
+            unread,
+            changes,
+            payloads,
+            bytes,
+            sent_rows: 0,
+            trend: (Duration::ZERO, 0),
+        }
     }
 
     /// Returns the number of commands that were sent.
@@ -93,9 +121,9 @@ impl<'a> Copier<'a> {
     async fn read_unread(&mut self) -> Result<(), Error> {
         let _pin = self.reading.node.payloads.pin();
         while let Some(range) = self.unread.front().cloned().filter(|_| !self.is_full(SCAN_BYTES)) {
-            let limit = ScanLimit { rows: 256, bytes: SCAN_BYTES };
+            let limit = ScanLimit { rows: (2 * self.sent_rows).clamp(16, 256), bytes: SCAN_BYTES };
             let rows = self.reading.read_rows(|view, _| {
-                view.scan(Family::State, range.clone(), Order::Forward, limit)
+                blocking::run(|| view.scan(Family::State, range.clone(), Order::Forward, limit))
             });
             let rows = self.reading.check_corruption(rows).await?;
             if rows.is_empty() {
@@ -115,9 +143,9 @@ impl<'a> Copier<'a> {
 
     /// Sends the rows that have changed since the last call.
     pub(super) async fn send_changes(&mut self, is_sealed: bool) -> Result<(), Error> {
-        let changed = self.tracking.take(is_sealed);
-        let ChangedKeys { cleared, keys, .. } = changed
-            .ok_or_else(|| conflict("the partition changes faster than it can be copied"))?;
+        let started = Instant::now();
+        let ChangedKeys { cleared, keys, .. } =
+            self.tracking.take(is_sealed).ok_or_else(too_busy)?;
         for range in cleared.into_iter().filter(|range| !range.is_empty()) {
             if self.changes.cleared.len() == ROWS_MAX {
                 self.send().await?;
@@ -137,7 +165,10 @@ impl<'a> Copier<'a> {
             let value = self.reading.check_corruption(value).await?;
             self.add(row_key, value).await?;
         }
-        self.send().await
+        self.send().await?;
+        let (took, (before, count)) = (started.elapsed(), self.trend);
+        self.trend = (took, if took > before.max(LONG_PASS) { count + 1 } else { 0 });
+        if self.trend.1 == GROWING_PASSES_MAX { Err(too_busy()) } else { Ok(()) }
     }
 
     fn is_full(&self, bytes_max: usize) -> bool {
@@ -181,8 +212,13 @@ impl<'a> Copier<'a> {
         if self.changes.rows.is_empty() && self.changes.cleared.is_empty() {
             return Ok(());
         }
+        self.sent_rows = self.changes.rows.len();
         let Changes { attempt, sequence, .. } = self.changes;
         let next = Changes { attempt, sequence: sequence + 1, ..Changes::default() };
+        if self.payloads.is_empty() && self.changes.rows.iter().any(|row| row.value.is_some()) {
+            // Only commands with a payload are refused before they use a disk's reserve.
+            self.payloads.push(Bytes::from_static(&[0]));
+        }
         let step = Step::Copy(std::mem::replace(&mut self.changes, next));
         let payloads = std::mem::take(&mut self.payloads);
         self.bytes = 0;

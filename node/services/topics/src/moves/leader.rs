@@ -13,12 +13,15 @@ use kontiki_state::partition::read;
 use kontiki_storage::id::{PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
+use tokio::sync::Semaphore;
 
 use super::source::Source;
 use super::step::Steps;
 
 /// How often leaderships are checked while a move is unfinished.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum number of reports in flight, behind which the decision for a sealed partition waits.
+const REPORTS_MAX: usize = 4;
 /// Partitions per scan for the markers of deleted ones.
 const PAGE: usize = 1_000;
 
@@ -47,24 +50,24 @@ enum Job {
 
 pub(crate) async fn run(node: &Arc<Node>, metrics: &Metrics) {
     let (mut tasks, mut running) = (Tasks::<Job>::default(), BTreeSet::new());
-    let mut versions = node.catalog.watch();
+    let (mut versions, reports) = (node.catalog.watch(), Arc::new(Semaphore::new(REPORTS_MAX)));
     loop {
         let moves: Vec<(PartitionId, PartitionMove)> = node
             .catalog
             .read(|catalog| catalog.unfinished_moves().map(|(id, it)| (id, it.clone())).collect());
         let is_idle = moves.is_empty();
         let led = if is_idle { Vec::new() } else { node.led_shards() };
-        for (job, (replica, partition, record)) in jobs(&led, &moves, &running) {
+        for (job, (replica, partition, record)) in jobs(node, &led, &moves, &running) {
             running.insert(job);
             let (node, metrics, record) = (Arc::clone(node), metrics.clone(), record.clone());
-            let replica = replica.clone();
+            let (replica, reports) = (replica.clone(), Arc::clone(&reports));
             let task = async move {
                 let steps = Steps { node: &node, partition, number: record.number };
                 let source = Source { node: &node, steps, replica: &replica, record: &record };
                 let work = async {
                     match job {
                         Job::Copy(_) => Box::pin(perform(&source, &metrics)).await,
-                        Job::Finish(shard, _) => finish(steps, shard, &record).await,
+                        Job::Finish(shard, _) => finish(steps, shard, &record, &reports).await,
                     }
                 };
                 if let Some(Err(error)) = while_leader(&replica, Box::pin(work)).await {
@@ -86,6 +89,7 @@ pub(crate) async fn run(node: &Arc<Node>, metrics: &Metrics) {
 
 /// Returns the jobs to start on the `led` shards.
 fn jobs<'a>(
+    node: &Node,
     led: &'a [Shard],
     moves: &'a [(PartitionId, PartitionMove)],
     running: &BTreeSet<Job>,
@@ -101,14 +105,16 @@ fn jobs<'a>(
         if running.contains(&Job::Copy(shard)) {
             continue;
         }
-        // A move that an earlier leader began comes first, because it may have sealed its partition.
+        // A move that an earlier leader began comes first, because its partition may be sealed.
         let is_new = |id: PartitionId| {
             let (view, space) = replica.view();
             let state = read::partition(view.as_ref(), space, id).ok().flatten();
             state.is_none_or(|state| state.move_stage().is_none())
         };
         let undecided = moves.iter().filter(|(_, it)| it.outcome.is_none() && it.source == shard);
-        let next = undecided.min_by_key(|(id, record)| (is_new(*id), record.started_ms));
+        let is_down = |to| node.router.leader(to).is_none() || node.router.shortfall(to).is_some();
+        let next =
+            undecided.min_by_key(|(id, it)| (is_new(*id), is_down(it.target), it.started_ms));
         jobs.extend(next.map(|(id, record)| (Job::Copy(shard), (replica, *id, record))));
     }
     jobs.retain(|job, _| !running.contains(job));
@@ -133,10 +139,17 @@ async fn perform(source: &Source<'_>, metrics: &Metrics) -> Result<(), Error> {
     Ok(())
 }
 
-async fn finish(steps: Steps<'_>, shard: ShardId, record: &PartitionMove) -> Result<(), Error> {
+async fn finish(
+    steps: Steps<'_>,
+    shard: ShardId,
+    record: &PartitionMove,
+    reports: &Semaphore,
+) -> Result<(), Error> {
     let Steps { node, partition, number } = steps;
     steps.finish(shard, record.host() == shard).await?;
+    let permit = reports.acquire().await;
     steps.record(MoveCommand::Finished { partition, number, shard }).await?;
+    drop(permit);
     await_catalog(node, partition, |it| it.number > number || !it.unreported.contains(&shard))
         .await;
     Ok(())

@@ -11,13 +11,14 @@ use kontiki_state::catalog::{MoveCommand, MoveOutcome, PartitionMove};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::moves::{self, Prepare, Step};
 use kontiki_state::partition::{PartitionState, Reply, read};
+use kontiki_state::queue::read as queues;
 use kontiki_state::transaction::read as transactions;
 use kontiki_storage::id::LogIndex;
 use kontiki_storage::key::Space;
 use kontiki_storage::{View, blocking};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::copy::Copier;
+use super::copy::{Copier, too_busy};
 use super::step::{Steps, unexpected};
 
 /// The longest time from the seal to the proposal of the decision.
@@ -29,7 +30,9 @@ const PASSES_MAX: usize = 20;
 /// How long a move waits for the transactions that are open when the copy is complete.
 const TRANSACTIONS_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long new transactions are held back for the remaining ones.
-const QUIESCE_TIMEOUT: Duration = Duration::from_secs(5);
+const QUIESCE_MAX: Duration = Duration::from_secs(5);
+const TRANSFER_GRACE: Duration = Duration::from_millis(500);
+const CATALOG_POLL: Duration = Duration::from_millis(200);
 const TRANSACTIONS_POLL: Duration = Duration::from_millis(10);
 /// The number of terms of the source that a node with a stale catalog may still report as the
 /// partition's leader epoch.
@@ -90,15 +93,24 @@ impl<'a> Source<'a> {
         self.steps.exhaust(target, Step::Open { attempt, level, limit }).await?;
 
         let source = (self.steps, self.reading());
-        let mut copier = Copier::new(source, (target, attempt), tracking, state.log_end_offset);
+        let mut copier = Copier::new(source, (target, attempt), tracking, &state);
         copier.send_all().await?;
         self.await_transactions(&mut copier, TRANSACTIONS_TIMEOUT).await?;
         converge(&mut copier).await?;
-        // Only the catalog can end the pause, so make sure that it is available.
-        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        // Only the catalog can end the pause, so wait until it is available.
+        while self.node.catalog_barrier(self.node.default_deadline()).await.is_err() {
+            sleep(CATALOG_POLL).await;
+            converge(&mut copier).await?;
+        }
         self.propose(Step::Quiesce).await?;
-        self.await_transactions(&mut copier, QUIESCE_TIMEOUT).await?;
-        converge(&mut copier).await?;
+        let quiesced = timeout(QUIESCE_MAX, async {
+            self.await_transactions(&mut copier, QUIESCE_MAX - PAUSE_MAX / 2).await?;
+            self.await_transfer().await?;
+            converge(&mut copier).await
+        });
+        quiesced
+            .await
+            .map_err(|_| conflict(format!("shard {target} is too slow to catch up")))??;
 
         self.propose(Step::Seal).await?;
         let switch = timeout(PAUSE_MAX, self.complete(&mut copier, attempt, epoch_base)).await;
@@ -119,7 +131,8 @@ impl<'a> Source<'a> {
             copier.send_changes(true).await?;
         }
         let (partition, sealed) = (self.steps.partition, self.state().await?);
-        let digest = self.read(|view, space| moves::digest(view, space, partition)).await?;
+        let digest =
+            self.read(|view, space| moves::digest(view, space, partition, &sealed)).await?;
         let prepare = Prepare { attempt, sequence: copier.sequence(), sealed, epoch_base, digest };
         let (target, step) = (self.record.target, Step::Prepare(Box::new(prepare)));
         self.steps.propose((target, Routing::Forward), step, Vec::new()).await.map(drop)
@@ -143,12 +156,22 @@ impl<'a> Source<'a> {
             while self.read(status).await?.is_some_and(|part| !part.is_finished) {
                 if Instant::now() >= deadline {
                     return Err(conflict(format!(
-                        "transaction {id} did not finish within {within:?}: commit or abort it, and move again"
+                        "transaction {id} did not finish within {within:?}: commit or abort it, \
+                         and move again"
                     )));
                 }
                 copier.send_changes(false).await?;
                 sleep(TRANSACTIONS_POLL).await;
             }
+        }
+        Ok(())
+    }
+
+    /// Gives a queue's running transfer time to be confirmed. None begins while it is quiescing.
+    async fn await_transfer(&self) -> Result<(), Error> {
+        let queue = self.read(|view, space| queues::queue(view, space, self.steps.partition));
+        if queue.await?.is_some_and(|queue| queue.moving() > 0) {
+            sleep(TRANSFER_GRACE).await;
         }
         Ok(())
     }
@@ -195,5 +218,5 @@ async fn converge(copier: &mut Copier<'_>) -> Result<(), Error> {
     if last <= PAUSE_MAX / 2 {
         return Ok(());
     }
-    Err(conflict("the partition changes faster than it can be copied: move it at a lower load"))
+    Err(too_busy())
 }

@@ -24,13 +24,7 @@ pub(super) fn place(
     if !placement.initialized && !catalog.is_starting(shard) {
         return Err(Rejection::ShardNotInitialized(shard));
     }
-    let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
-    let limit =
-        usize::try_from(REPLICATION_FACTOR_MAX).expect("the maximum replication factor fits usize");
-    if distinct.is_empty() || distinct.len() != nodes.len() || nodes.len() > limit {
-        let expected = format!("1 to {REPLICATION_FACTOR_MAX} distinct nodes");
-        return Err(Rejection::invalid("nodes", nodes.len(), &expected));
-    }
+    let distinct = distinct_nodes(nodes)?;
     // Pinning a shard to its present nodes keeps the version from which this move was planned.
     let unpinned_only =
         [MoveReason::TooFewReplicas, MoveReason::SharedRack, MoveReason::UnevenReplicas];
@@ -82,6 +76,17 @@ pub(super) fn place(
     let version = placement.version;
     catalog.put_placement(placement, batch);
     Ok(Reply::Placed { version, target })
+}
+
+fn distinct_nodes(nodes: &[NodeId]) -> Result<BTreeSet<NodeId>, Rejection> {
+    let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
+    let limit =
+        usize::try_from(REPLICATION_FACTOR_MAX).expect("the maximum replication factor fits usize");
+    if distinct.is_empty() || distinct.len() != nodes.len() || nodes.len() > limit {
+        let expected = format!("1 to {REPLICATION_FACTOR_MAX} distinct nodes");
+        return Err(Rejection::invalid("nodes", nodes.len(), &expected));
+    }
+    Ok(distinct)
 }
 
 /// Whether `nodes` are all active nodes of a cluster that is smaller than its replication factor.

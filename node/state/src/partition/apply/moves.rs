@@ -19,10 +19,6 @@ use crate::partition::moves::{MoveState, Stage, Step};
 use crate::partition::{PartitionState, Partitions, Phase, QueueHooks, Reply, retention};
 use crate::rejection::Rejection;
 
-/// The rows of a partition that has stored more records than this are deleted by range, because a
-/// scan could hit too many tombstones.
-const SCANNED_RECORDS_MAX: u64 = 10_000;
-
 /// The state that a step of one move changes.
 pub(super) struct Move<'a> {
     pub machine: &'a mut Partitions,
@@ -108,8 +104,10 @@ impl Move<'_> {
             }
             Some(_) => return Err(self.conflict("it is deleted")),
         }
-        let number = self.number;
-        self.update(Phase::Live, |moves| moves.stage = Some((number, stage)));
+        // This shard may have followed the previous decision before it had created the partition.
+        // An append with that number must not count as the decision of this move.
+        let (decided, stage) = (self.number - 1, Some((self.number, stage)));
+        self.update(Phase::Live, |moves| (moves.decided, moves.stage) = (decided, stage));
         Ok(())
     }
 
@@ -164,7 +162,7 @@ impl Move<'_> {
         }
         let from = match self.state().and_then(PartitionState::move_stage) {
             Some((_, Stage::Removing { from })) => from,
-            Some(_) | None => self.begin_removal()?,
+            Some(_) | None => self.begin_removal(),
         };
         let (rest, number) = (self.remove_batches(from, limit)?, self.number);
         self.update(Phase::Moving, |moves| match rest {
@@ -178,27 +176,23 @@ impl Move<'_> {
     /// batches. Returns the offset from which batches may remain.
     ///
     /// This is not a deletion: that would transfer dead letters, which the other copy also has.
-    fn begin_removal(&mut self) -> Result<Offset, Error> {
+    fn begin_removal(&mut self) -> Offset {
         let (space, id) = (self.machine.space, self.partition);
         let mut empty = Partitions::never_created(self.context.stamp.time_ms);
         empty.phase = Phase::Moving;
         let old = self.machine.rows.remove(&id);
-        let (from, end) = old.as_ref().map_or((Offset(0), 0), |it| {
-            (empty.topic, empty.moves) = (it.topic, it.moves.clone());
-            (it.first_base_offset, it.log_end_offset.0)
-        });
+        let from = old.as_ref().map_or(Offset(0), |old| old.first_base_offset);
+        if let Some(old) = &old {
+            (empty.topic, empty.moves) = (old.topic, old.moves.clone());
+        }
         self.machine.rows.insert(id, Box::new(empty));
         if old.is_some_and(|old| old.is_live()) {
             self.unload();
         }
         for range in key::partition_ranges(space, id).skip(1) {
-            if end > SCANNED_RECORDS_MAX {
-                self.context.batch.delete_range(Family::State, range);
-            } else {
-                self.queues.clear(self.context.view, self.context.batch, range)?;
-            }
+            self.context.batch.delete_range(Family::State, range);
         }
-        Ok(from)
+        from
     }
 
     /// Removes at most `limit` batches from an offset on. Returns where to continue, if anywhere.

@@ -106,7 +106,8 @@ fn seal(source: &mut Shard, number: u64, attempt: u64) -> Step {
     for one in [Step::Begin, Step::Quiesce, Step::Seal] {
         step(source, number, one).unwrap();
     }
-    let (sealed, digest) = (state(source), moves::digest(&source.rows, source.space, P).unwrap());
+    let (sealed, digest) =
+        (state(source), moves::digest(&source.rows, source.space, P, &state(source)).unwrap());
     let epoch_base = sealed.epoch(source.stamp.term) + 100;
     Step::Prepare(Box::new(Prepare { attempt, sequence: 1, sealed, epoch_base, digest }))
 }
@@ -184,6 +185,13 @@ fn an_append_with_the_new_number_opens_the_copy_and_the_old_number_stays_refused
         finish(host, 1, true);
         assert_eq!(state(host).log_end_offset, Offset(4));
     }
+}
+
+#[test]
+fn an_append_with_the_number_of_a_missed_decision_does_not_open_a_sealed_source() {
+    let (mut source, mut target) = shards();
+    prepare(&mut source, &mut target, 2);
+    assert_eq!(append(&mut source, 1), MOVED);
 }
 
 #[test]

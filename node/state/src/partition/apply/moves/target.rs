@@ -51,7 +51,7 @@ impl Move<'_> {
             if earlier.attempts == ATTEMPTS_MAX {
                 return Err(self.conflict(&format!("the copy was restarted {ATTEMPTS_MAX} times")));
             }
-            let (attempts, stale_from) = (earlier.attempts + 1, Some(self.begin_removal()?));
+            let (attempts, stale_from) = (earlier.attempts + 1, Some(self.begin_removal()));
             incoming = Incoming { attempt, attempts, stale_from, ..Incoming::default() };
         }
         if let Some(from) = incoming.stale_from {
@@ -180,7 +180,7 @@ impl Move<'_> {
         let merged = MergedView::new(self.context.view, self.context.batch);
         let is_equal = (incoming.sequence, incoming.batches, incoming.bytes)
             == (*sequence, sealed.batches, sealed.bytes)
-            && moves::digest(&merged, self.machine.space, self.partition)? == *digest;
+            && moves::digest(&merged, self.machine.space, self.partition, sealed)? == *digest;
         if !sealed.is_consistent() || !is_equal && !mutant::is(Mutant::MoveSkipsLastPass) {
             return Err(self.conflict("the copy differs from the source"));
         }
