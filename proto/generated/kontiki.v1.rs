@@ -17896,7 +17896,8 @@ pub struct Problem {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterHealth {
-    /// Whether every shard has a leader and all its replicas are caught up, with no move in progress.
+    /// Whether every shard has a leader and all its replicas are caught up, with no move in progress
+    /// other than the autopilot's unblocked ones that keep full redundancy.
     /// False also if a record batch is lost, or the responding node's copy of the catalog is stale.
     #[prost(bool, tag = "1")]
     pub whole: bool,

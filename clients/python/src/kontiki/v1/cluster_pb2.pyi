@@ -481,7 +481,8 @@ class ClusterHealth(google.protobuf.message.Message):
     PROBLEMS_FIELD_NUMBER: builtins.int
     TIME_MS_FIELD_NUMBER: builtins.int
     whole: builtins.bool
-    """Whether every shard has a leader and all its replicas are caught up, with no move in progress.
+    """Whether every shard has a leader and all its replicas are caught up, with no move in progress
+    other than the autopilot's unblocked ones that keep full redundancy.
     False also if a record batch is lost, or the responding node's copy of the catalog is stale.
     """
     time_ms: builtins.int
