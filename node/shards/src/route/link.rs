@@ -101,6 +101,7 @@ impl Link {
         if state.in_flight.len() >= limit {
             return Err(Error::throttled("broker.route.forward_requests_max", limit, retry_ms));
         }
+        let earlier_stream = state.stream;
         let slot = loop {
             let slot = state.queue.as_ref().map(|queue| queue.clone().try_reserve_owned());
             match slot {
@@ -108,6 +109,10 @@ impl Link {
                 Some(Err(TrySendError::Full(_))) => {
                     let limit_name = "broker.route.forward_requests_max";
                     return Err(Error::throttled(limit_name, limit, retry_ms));
+                }
+                // A runtime that is shutting down drops each new stream's task at once.
+                Some(Err(TrySendError::Closed(_))) if state.stream != earlier_stream => {
+                    return Err(Error::stopping());
                 }
                 // There is no stream, or it has just closed: open a new one.
                 Some(Err(TrySendError::Closed(_))) | None => {

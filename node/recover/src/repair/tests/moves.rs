@@ -94,7 +94,8 @@ impl ClusterState {
                 sequence: sealed.copied_rows(1).len() as u64,
                 sealed: sealed.row(1).unwrap().clone(),
                 epoch_base: EPOCH_BASE,
-                digest: moves::digest(source.view(), source.space, ID).unwrap(),
+                digest: moves::digest(source.view(), source.space, ID, sealed.row(1).unwrap())
+                    .unwrap(),
             };
             self.move_step(2, Step::Prepare(Box::new(prepare)));
         }
