@@ -17,6 +17,9 @@ use crate::check::{self, MoveRecord, MovedPartition, PartitionCopy, Violation};
 use crate::history::{Ms, PartitionName};
 use crate::workload::Workload;
 
+/// The longest time for which a move waits for transactions, and delays the next of its shard.
+const TRANSACTIONS_WAIT_MS: Ms = 65_000;
+
 /// The moves that the catalog has shown so far.
 #[derive(Default)]
 pub(super) struct MoveLog {
@@ -88,7 +91,10 @@ impl Run {
         if !self.has_mover() || self.evidence.end.whole_at.is_none() {
             return Ok(());
         }
-        let end = self.cluster.now() + HEAL_MS;
+        // Abandoned prepared units are decided only in the final read, so they can cancel moves.
+        let moved = self.moved_partitions().unwrap_or_default();
+        let unfinished = moved.iter().filter(|it| it.unfinished.is_some()).count() as Ms;
+        let end = self.cluster.now() + HEAL_MS + unfinished * TRANSACTIONS_WAIT_MS;
         loop {
             let result = match self.moved_partitions() {
                 Some(moved) => {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use kontiki_client::{Error, v1};
+use kontiki_records::{BatchBuilder, Compression, Limits};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::mpsc;
@@ -23,6 +24,7 @@ use crate::history::{Call, OpId, OpResponse, Outcome, Producer, RecordName};
 
 /// Maximum number of records on one stream.
 const RECORDS_MAX: usize = 60;
+const NO_TIMESTAMP: i64 = -1;
 
 /// The operations without a response, by correlation id.
 type Pending = RefCell<BTreeMap<u64, OpId>>;
@@ -54,7 +56,7 @@ async fn produce_on_stream(context: &Context, rng: &mut SmallRng, session: u32, 
             if requests.send(request).await.is_err() {
                 break;
             }
-            sleep(Duration::from_millis(rng.random_range(1..50))).await;
+            sleep(Duration::from_millis(rng.random_range(1..30))).await;
         }
     };
     let receive = async {
@@ -97,8 +99,11 @@ fn invoke(
         record: name,
         checksum: crc32c::crc32c(&value),
     });
-    let records = vec![v1::Record { value: Some(value), ..v1::Record::default() }];
-    let data = Some(Data::Records(v1::RecordSet { records, ..v1::RecordSet::default() }));
+    // A node would coalesce plain records, and keep only one append in flight.
+    let mut builder = BatchBuilder::new(Limits::default());
+    builder.push(NO_TIMESTAMP, None, Some(&value), &[]).expect("the record is small");
+    let batch = builder.finish(Compression::None, None).expect("the batch has a record");
+    let data = Some(Data::Batch(batch.into_bytes()));
     let request = v1::ProduceRequest {
         correlation_id: name.number,
         timeout_ms: 3_000,

@@ -82,10 +82,21 @@ impl<'a> Move<'a> {
     }
 }
 
-async fn yield_times(count: usize) {
+/// Lets the other tasks run for some turns. The paused clock advances only a little in each.
+async fn run_turns(count: usize) {
     for _ in 0..count {
-        tokio::task::yield_now().await;
+        tokio::time::advance(Duration::from_micros(100)).await;
     }
+}
+
+/// Moves `t`, and returns the number of turns until the move has finished.
+async fn turns_of_move(node: &TestNode) -> usize {
+    let (moved, mut turns) = (Move::begin(node, "t").await, 0);
+    while !moved.record().unwrap().is_finished() {
+        run_turns(1).await;
+        turns += 1;
+    }
+    turns
 }
 
 /// Appends one record to `t`. Its order is fixed on return.
@@ -162,6 +173,7 @@ async fn a_partition_keeps_its_records_and_producers_and_its_epoch_rises() {
 async fn pipelined_appends_keep_their_order_whenever_a_move_is_canceled() {
     let node = Box::pin(node()).await;
     let (mut written, mut outcomes) = (fill(&node, 2).await, BTreeSet::new());
+    let turns = turns_of_move(&node).await;
     for round in 0..40 {
         let moved = Move::begin(&node, "t").await;
         let mut pending = Vec::new();
@@ -171,11 +183,11 @@ async fn pipelined_appends_keep_their_order_whenever_a_move_is_canceled() {
                 // Neither kind is coalesced, so each append is a command of its own.
                 let acks = [Acks::Leader, Acks::None][round % 2];
                 pending.push(tokio::spawn(write(&node, written.last().unwrap(), acks, None)));
-                yield_times(1).await;
+                run_turns(1).await;
             }
         };
         let canceling = async {
-            yield_times(round * round).await;
+            run_turns(turns * round / 20).await;
             moved.cancel().await;
         };
         tokio::join!(writing, canceling);
@@ -185,7 +197,11 @@ async fn pipelined_appends_keep_their_order_whenever_a_move_is_canceled() {
     written.push(numbered(written.len(), 8));
     write(&node, written.last().unwrap(), Acks::Quorum, None).await.unwrap();
     assert_eq!(values(&node).await, written);
-    assert_eq!(outcomes.len(), 2, "some moves are committed, and some canceled");
+    assert_eq!(
+        outcomes,
+        BTreeSet::from([false, true]),
+        "some moves are committed, and some canceled"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -276,11 +292,12 @@ async fn a_prepared_unit_blocks_a_move_and_is_named() {
 #[tokio::test(start_paused = true)]
 async fn a_backup_at_any_step_restores_one_complete_copy() {
     let mut outcomes = BTreeSet::new();
-    for delay in (0..40).map(|step| step * 8) {
+    for round in 0..30 {
         let old = Box::pin(node()).await;
         let mut written = fill(&old, 4).await;
+        let delay = turns_of_move(&old).await * round / 25;
         let moved = Move::begin(&old, "t").await;
-        yield_times(delay).await;
+        run_turns(delay).await;
         let stored = Box::pin(back_up(&old.session)).await;
         assert_eq!(moved.outcome().await, MoveOutcome::Committed);
 
@@ -293,9 +310,13 @@ async fn a_backup_at_any_step_restores_one_complete_copy() {
         written.push(numbered(4, 8));
         write(&new, &written[4], Acks::Quorum, None).await.unwrap();
         assert_eq!(Move::begin(&new, "t").await.outcome().await, MoveOutcome::Committed);
-        assert_eq!(values(&new).await, written, "after {delay} steps");
+        assert_eq!(values(&new).await, written, "after {delay} turns");
     }
-    assert_eq!(outcomes.len(), 2, "some backups precede the decision, and some follow it");
+    assert_eq!(
+        outcomes,
+        BTreeSet::from([false, true]),
+        "some backups precede the decision, and some follow it"
+    );
 }
 
 #[tokio::test]
