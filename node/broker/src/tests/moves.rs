@@ -192,7 +192,9 @@ async fn pipelined_appends_keep_their_order_whenever_a_move_is_canceled() {
         };
         tokio::join!(writing, canceling);
         outcomes.insert(moved.outcome().await == MoveOutcome::Committed);
-        join_all(pending).await.into_iter().for_each(|result| drop(result.unwrap().unwrap()));
+        for result in join_all(pending).await {
+            result.unwrap().unwrap();
+        }
     }
     written.push(numbered(written.len(), 8));
     write(&node, written.last().unwrap(), Acks::Quorum, None).await.unwrap();
