@@ -32,6 +32,12 @@ const ROWS_MAX: usize = 2_048;
 /// The first pass sends the changed rows whenever their keys use this much memory.
 const TRACKED_BYTES: usize = 256 << 10;
 
+/// Without a configured rate, the first pass waits this many times as long as each command took.
+/// It thus leaves most of the disks and cores to clients, and slows down when they are busy.
+const IDLE_FACTOR: u32 = 3;
+/// A command that has waited for an election says nothing about the load.
+const IDLE_MAX: Duration = Duration::from_millis(500);
+
 /// The copy is given up after this many passes in a row that each take longer than the previous one
 /// and than [`LONG_PASS`]. It would otherwise fill the target's disks without ever catching up.
 const GROWING_PASSES_MAX: u32 = 5;
@@ -40,6 +46,14 @@ const LONG_PASS: Duration = Duration::from_secs(2);
 /// Returns the reason for canceling the move of a partition whose writers outpace the copy.
 pub(super) fn too_busy() -> Error {
     conflict("the partition changes faster than it can be copied: move it at a lower load")
+}
+
+/// Returns the time from the start of a command of the first pass to the start of the next.
+fn interval(bytes: usize, took: Duration, bytes_per_second: u64) -> Duration {
+    match bytes_per_second {
+        0 => took + (took * IDLE_FACTOR).min(IDLE_MAX),
+        rate => Duration::from_secs_f64(bytes as f64 / rate as f64),
+    }
 }
 
 /// One attempt to copy a partition.
@@ -104,14 +118,12 @@ impl<'a> Copier<'a> {
             self.read_unread().await?;
             let bytes = self.bytes;
             self.send().await?;
+            let next = started + interval(bytes, started.elapsed(), rate);
             if self.tracking.bytes() >= TRACKED_BYTES {
                 self.send_changes(false).await?;
             }
-            if rate > 0 {
-                tokio::time::sleep_until(
-                    started + Duration::from_secs_f64(bytes as f64 / rate as f64),
-                )
-                .await;
+            if rate > 0 || !self.unread.is_empty() {
+                tokio::time::sleep_until(next).await;
             }
         }
         Ok(())
@@ -225,5 +237,17 @@ impl<'a> Copier<'a> {
         Box::pin(self.steps.propose((self.target, Routing::Forward), step, payloads))
             .await
             .map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_pass_follows_its_rate_or_else_the_load() {
+        let ms = Duration::from_millis;
+        assert_eq!([ms(10), ms(3_000)].map(|took| interval(1_000, took, 0)), [ms(40), ms(3_500)]);
+        assert_eq!(interval(1_000, ms(10), 500), ms(2_000));
     }
 }
