@@ -296,7 +296,11 @@ impl Pipeline {
             state.draining = false;
             return DrainStep::Done;
         }
-        let Some(leader) = candidate else { return DrainStep::Wait };
+        // Proposals to a presumed leader are not abandoned, so another node must not get later ones.
+        let presumed = state.leader.filter(|_| known.is_none() && state.in_flight > 0);
+        let Some(leader) = candidate.map(|it| presumed.unwrap_or(it)) else {
+            return DrainStep::Wait;
+        };
         if state.in_flight > 0 && !has_waited {
             return DrainStep::WaitInFlight(state.leader.filter(|_| moved));
         }
