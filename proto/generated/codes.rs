@@ -184,3 +184,7 @@ pub const SHARDS_STARTING: u32 = 1332;
 pub const SHARD_HALTED: u32 = 1350;
 pub const CONSUMER_DETACHED: u32 = 1360;
 pub const QUEUE_NOT_EMPTY: u32 = 1361;
+/// x
+pub const IS_A_MIRROR: u32 = 115;
+/// x
+pub const NOT_A_MIRROR: u32 = 116;

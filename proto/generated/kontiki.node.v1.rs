@@ -864,6 +864,9 @@ pub struct ReadCopyRequest {
     /// As in kontiki.v1.ReadBackupRequest.
     #[prost(message, repeated, tag = "4")]
     pub known: ::prost::alloc::vec::Vec<KnownRange>,
+    /// As in kontiki.v1.ReadBackupRequest.
+    #[prost(bool, tag = "5")]
+    pub secrets: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KnownRange {

@@ -16,6 +16,10 @@ pub struct ReadBackupRequest {
     /// instead of its rows. Older nodes ignore this field, and send all remaining rows.
     #[prost(message, repeated, tag = "5")]
     pub known: ::prost::alloc::vec::Vec<crate::v1::KnownRange>,
+    /// Keep the users' password hashes and access keys in the catalog's rows, for a standby. Requires
+    /// feature level 9 and the permission to alter access, and TLS if any user has a secret.
+    #[prost(bool, tag = "6")]
+    pub secrets: bool,
 }
 /// A chunk of a shard's rows.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -115,6 +119,43 @@ pub mod backup_server {
         >> + std::marker::Send;
         /// Completes the restore after the last part. The cluster then serves the restored data.
         fn finish_restore(
+            &self,
+            request: tonic::Request<crate::v1::FinishRestoreRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::FinishRestoreResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
+        /// calls require feature level 9.
+        ///
+        /// Returns the backup that a standby holds or is applying.
+        fn describe_standby(
+            &self,
+            request: tonic::Request<crate::v1::DescribeStandbyRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeStandbyResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
+        /// current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
+        /// or has another base, or if the standby was promoted.
+        fn follow_backup(
+            &self,
+            request: tonic::Request<crate::v1::FollowBackupRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::BeginRestoreResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored.
+        fn replace_range(
+            &self,
+            request: tonic::Request<crate::v1::ReplaceRangeRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RestorePartResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Reports that a standby has all parts of its backup, so that it can be promoted.
+        fn complete_backup(
             &self,
             request: tonic::Request<crate::v1::FinishRestoreRequest>,
         ) -> impl Future<Output = std::result::Result<
@@ -546,6 +587,186 @@ pub mod backup_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FinishRestoreSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Backup/DescribeStandby" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeStandbySvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<crate::v1::DescribeStandbyRequest>
+                    for DescribeStandbySvc<T> {
+                        type Response = crate::v1::DescribeStandbyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::DescribeStandbyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::describe_standby(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeStandbySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Backup/FollowBackup" => {
+                    #[allow(non_camel_case_types)]
+                    struct FollowBackupSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<crate::v1::FollowBackupRequest>
+                    for FollowBackupSvc<T> {
+                        type Response = crate::v1::BeginRestoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::FollowBackupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::follow_backup(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FollowBackupSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Backup/ReplaceRange" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReplaceRangeSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<crate::v1::ReplaceRangeRequest>
+                    for ReplaceRangeSvc<T> {
+                        type Response = crate::v1::RestorePartResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::ReplaceRangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::replace_range(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReplaceRangeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Backup/CompleteBackup" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompleteBackupSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<crate::v1::FinishRestoreRequest>
+                    for CompleteBackupSvc<T> {
+                        type Response = crate::v1::FinishRestoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::FinishRestoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::complete_backup(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompleteBackupSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -5593,6 +5814,405 @@ pub mod groups_server {
     }
 }
 /// Generated server implementations.
+pub mod mirrors_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorsServer.
+    pub trait Mirrors: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a mirror, or updates its partitions and configs. Fails with CONFLICT (code 116) if the
+        /// topic exists and is not a mirror of this source.
+        fn sync_mirror(
+            &self,
+            request: tonic::Request<crate::v1::SyncMirrorRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SyncMirrorResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Lists the mirrors that the caller may describe, also promoted ones, in name order.
+        fn list_mirrors(
+            &self,
+            request: tonic::Request<crate::v1::ListMirrorsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListMirrorsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Copies a range of a partition's offsets, if it begins at the mirror's log end.
+        fn append_mirror(
+            &self,
+            request: tonic::Request<crate::v1::AppendMirrorRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AppendMirrorResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Copies committed offsets of a consumer group. An offset is kept if the group has committed it
+        /// in this cluster, or if it is a newer copy.
+        fn copy_offsets(
+            &self,
+            request: tonic::Request<crate::v1::CopyOffsetsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CopyOffsetsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Makes a mirror an ordinary topic, and returns when all its partitions accept writes.
+        fn promote_mirror(
+            &self,
+            request: tonic::Request<crate::v1::PromoteMirrorRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::PromoteMirrorResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+    }
+    /// A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
+    /// this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
+    /// records only when its source does. Any node can handle any call. Requires feature level 9.
+    #[derive(Debug)]
+    pub struct MirrorsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorsServer<T>
+    where
+        T: Mirrors,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Mirrors/SyncMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct SyncMirrorSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<crate::v1::SyncMirrorRequest>
+                    for SyncMirrorSvc<T> {
+                        type Response = crate::v1::SyncMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::SyncMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::sync_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SyncMirrorSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Mirrors/ListMirrors" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListMirrorsSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<crate::v1::ListMirrorsRequest>
+                    for ListMirrorsSvc<T> {
+                        type Response = crate::v1::ListMirrorsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::ListMirrorsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::list_mirrors(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListMirrorsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Mirrors/AppendMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct AppendMirrorSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<crate::v1::AppendMirrorRequest>
+                    for AppendMirrorSvc<T> {
+                        type Response = crate::v1::AppendMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::AppendMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::append_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AppendMirrorSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Mirrors/CopyOffsets" => {
+                    #[allow(non_camel_case_types)]
+                    struct CopyOffsetsSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<crate::v1::CopyOffsetsRequest>
+                    for CopyOffsetsSvc<T> {
+                        type Response = crate::v1::CopyOffsetsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::CopyOffsetsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::copy_offsets(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CopyOffsetsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Mirrors/PromoteMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct PromoteMirrorSvc<T: Mirrors>(pub Arc<T>);
+                    impl<
+                        T: Mirrors,
+                    > tonic::server::UnaryService<crate::v1::PromoteMirrorRequest>
+                    for PromoteMirrorSvc<T> {
+                        type Response = crate::v1::PromoteMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::PromoteMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Mirrors>::promote_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PromoteMirrorSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Mirrors";
+    impl<T> tonic::server::NamedService for MirrorsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated server implementations.
 pub mod requests_server {
     #![allow(
         unused_variables,
@@ -10011,6 +10631,111 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "FinishRestore"));
             self.inner.unary(req, path, codec).await
         }
+        /// A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
+        /// calls require feature level 9.
+        ///
+        /// Returns the backup that a standby holds or is applying.
+        pub async fn describe_standby(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::DescribeStandbyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DescribeStandbyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Backup/DescribeStandby",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Backup", "DescribeStandby"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
+        /// current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
+        /// or has another base, or if the standby was promoted.
+        pub async fn follow_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::FollowBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::BeginRestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Backup/FollowBackup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Backup", "FollowBackup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored.
+        pub async fn replace_range(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::ReplaceRangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::RestorePartResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Backup/ReplaceRange",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Backup", "ReplaceRange"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Reports that a standby has all parts of its backup, so that it can be promoted.
+        pub async fn complete_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::FinishRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::FinishRestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Backup/CompleteBackup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Backup", "CompleteBackup"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated client implementations.
@@ -11335,6 +12060,218 @@ pub mod feeds_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("kontiki.v1.Feeds", "SkipFeedRecord"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated client implementations.
+pub mod mirrors_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
+    /// this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
+    /// records only when its source does. Any node can handle any call. Requires feature level 9.
+    #[derive(Debug, Clone)]
+    pub struct MirrorsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> MirrorsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a mirror, or updates its partitions and configs. Fails with CONFLICT (code 116) if the
+        /// topic exists and is not a mirror of this source.
+        pub async fn sync_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::SyncMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SyncMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Mirrors/SyncMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "SyncMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the mirrors that the caller may describe, also promoted ones, in name order.
+        pub async fn list_mirrors(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::ListMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListMirrorsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Mirrors/ListMirrors",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "ListMirrors"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Copies a range of a partition's offsets, if it begins at the mirror's log end.
+        pub async fn append_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::AppendMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AppendMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Mirrors/AppendMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "AppendMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Copies committed offsets of a consumer group. An offset is kept if the group has committed it
+        /// in this cluster, or if it is a newer copy.
+        pub async fn copy_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::CopyOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CopyOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Mirrors/CopyOffsets",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "CopyOffsets"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes a mirror an ordinary topic, and returns when all its partitions accept writes.
+        pub async fn promote_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::PromoteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::PromoteMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Mirrors/PromoteMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "PromoteMirror"));
             self.inner.unary(req, path, codec).await
         }
     }

@@ -165,6 +165,67 @@ pub struct FinishRestoreRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinishRestoreResponse {}
+/// A backup of a standby's primary.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StandbyBackup {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub backup_id: ::prost::bytes::Bytes,
+    /// The primary's cluster id.
+    #[prost(string, tag = "2")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// As in BeginBackupResponse.
+    #[prost(int64, tag = "3")]
+    pub time_ms: i64,
+    /// Number of shards in the backup, excluding the catalog.
+    #[prost(uint32, tag = "4")]
+    pub shard_count: u32,
+    /// The id of the complete backup whose unchanged ranges the standby keeps. Empty: all ranges are
+    /// replaced, which is possible in any state.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub base_id: ::prost::bytes::Bytes,
+    /// The age of its data above which the standby counts as behind, for its metrics.
+    #[prost(uint64, tag = "6")]
+    pub behind_ms_max: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeStandbyRequest {}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeStandbyResponse {
+    /// Absent if the cluster has never been a standby.
+    #[prost(message, optional, tag = "1")]
+    pub backup: ::core::option::Option<StandbyBackup>,
+    /// The point in time of the last backup that was applied completely, if any.
+    #[prost(int64, optional, tag = "2")]
+    pub complete_ms: ::core::option::Option<i64>,
+    #[prost(bool, tag = "3")]
+    pub promoted: bool,
+}
+/// The response has no shards while the standby has fewer than the backup: call AddShards first.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowBackupRequest {
+    #[prost(message, optional, tag = "1")]
+    pub backup: ::core::option::Option<StandbyBackup>,
+    /// The backup's feature level.
+    #[prost(uint32, tag = "2")]
+    pub feature_level: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplaceRangeRequest {
+    /// The rows. Part numbers begin at 0 with each backup. The catalog gets all its rows every time.
+    #[prost(message, optional, tag = "1")]
+    pub part: ::core::option::Option<RestorePartRequest>,
+    /// The range begins after this key; empty: at the first row.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub after: ::prost::bytes::Bytes,
+    /// The range's last key; empty: the range extends to the end of the shard.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub last_key: ::prost::bytes::Bytes,
+}
 /// Generated client implementations.
 pub mod backup_client {
     #![allow(
@@ -11472,6 +11533,156 @@ pub mod groups_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SyncMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Identifies the source's cluster and topic; 1 to 128 bytes.
+    #[prost(string, tag = "2")]
+    pub source: ::prost::alloc::string::String,
+    /// The source's number of partitions.
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+    /// The source's topic configs that differ from Kafka's defaults, by their Kafka names.
+    #[prost(map = "string, string", tag = "4")]
+    pub configs: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Validate the request without changing anything.
+    #[prost(bool, tag = "5")]
+    pub validate_only: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SyncMirrorResponse {
+    /// The configs that were not copied, each with the reason.
+    #[prost(map = "string, string", tag = "1")]
+    pub skipped: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListMirrorsRequest {
+    /// Return only names that sort after this one.
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListMirrorsResponse {
+    /// At most 10,000.
+    #[prost(message, repeated, tag = "1")]
+    pub mirrors: ::prost::alloc::vec::Vec<Mirror>,
+    /// Whether more mirrors follow.
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+    /// The node's time, in milliseconds since 1970, for CopyOffsetsRequest.
+    #[prost(int64, tag = "3")]
+    pub time_ms: i64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Mirror {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// As in SyncMirrorRequest.
+    #[prost(string, tag = "2")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+    #[prost(bool, tag = "4")]
+    pub promoted: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// As in SyncMirrorRequest.
+    #[prost(string, tag = "2")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// The range's first offset. If it is absent or not the log end, nothing changes.
+    #[prost(uint64, optional, tag = "4")]
+    pub start: ::core::option::Option<u64>,
+    /// The offset after the range. Offsets without a record become gaps.
+    #[prost(uint64, tag = "5")]
+    pub end: u64,
+    /// At most 1,024 record batches (magic 2) as the source stores them, in offset order, without
+    /// empty, aborted and control batches. Their producers and the records below `start` are removed.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub batches: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The source's log start offset. The mirror deletes the records below it.
+    #[prost(uint64, tag = "7")]
+    pub log_start: u64,
+    /// The source's leader epoch at the range's last offset, if it is known.
+    #[prost(uint32, optional, tag = "8")]
+    pub source_epoch: ::core::option::Option<u32>,
+    /// Whether the range ends at the source's last stable offset.
+    #[prost(bool, tag = "9")]
+    pub caught_up: bool,
+}
+/// The state of the partition, whether or not the request changed it.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendMirrorResponse {
+    #[prost(uint64, tag = "1")]
+    pub log_start: u64,
+    #[prost(uint64, tag = "2")]
+    pub end: u64,
+    /// As in the last request that took effect.
+    #[prost(uint32, optional, tag = "3")]
+    pub source_epoch: ::core::option::Option<u32>,
+    /// The time since the mirror was last caught up, or else since its copy began.
+    #[prost(uint64, tag = "4")]
+    pub unsynced_ms: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyOffsetsRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The time_ms of a ListMirrorsResponse that arrived before the offsets were read from the source.
+    #[prost(int64, tag = "2")]
+    pub time_ms: i64,
+    /// 1 to 1,000 offsets in mirrors.
+    #[prost(message, repeated, tag = "3")]
+    pub offsets: ::prost::alloc::vec::Vec<CopiedOffset>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopiedOffset {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The offset of the next record to read. It is lowered to the mirror's log end.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    #[prost(string, tag = "4")]
+    pub metadata: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyOffsetsResponse {
+    /// Whether an offset was lowered, so that it must be copied again.
+    #[prost(bool, tag = "1")]
+    pub lowered: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteMirrorResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RequestRequest {
     #[prost(string, tag = "1")]

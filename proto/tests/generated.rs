@@ -13,7 +13,7 @@ use prost_types::{
 };
 use tonic_prost_build::Builder;
 
-const FILES: [&str; 19] = [
+const FILES: [&str; 20] = [
     "kontiki/v1/backup.proto",
     "kontiki/v1/errors.proto",
     "kontiki/v1/events.proto",
@@ -23,6 +23,7 @@ const FILES: [&str; 19] = [
     "kontiki/v1/lookups.proto",
     "kontiki/v1/log.proto",
     "kontiki/v1/groups.proto",
+    "kontiki/v1/mirrors.proto",
     "kontiki/v1/pubsub.proto",
     "kontiki/v1/queue.proto",
     "kontiki/v1/requests.proto",

@@ -27,17 +27,26 @@ pub(crate) struct ShardCopier<'a> {
     pub draft: &'a Draft<'a>,
     pub backup_id: &'a Bytes,
     pub base: Option<Base>,
+    /// Whether the base provides only its key ranges, and no parts.
+    pub is_full: bool,
+    pub secrets: bool,
 }
 
 impl ShardCopier<'_> {
     pub(crate) async fn copy(&self, shard: &v1::BackupShard) -> Result<ShardFiles, Error> {
-        let known = match &self.base {
+        let mut known = match &self.base {
             Some(base) => base.parts(self.draft.target, shard.shard).await?,
             None => Vec::new(),
         };
+        if self.is_full {
+            // No rows have an empty digest, so the node sends them.
+            known.iter_mut().for_each(|part| part.entry.digest = Bytes::new());
+        }
         let (mut writer, mut failures) = (ShardWriter::new(self.draft, shard.shard), 0);
         loop {
             let (page, parts_before) = (next_page(&known, &writer.after), writer.entries.len());
+            // The node would merge adjacent changed ranges.
+            let page = if self.is_full { &page[..page.len().min(1)] } else { page };
             let stream_error = match self.read(shard, page, &mut writer).await? {
                 Ok(()) if writer.end_page(page) => return writer.finish().await,
                 Ok(()) => {
@@ -74,6 +83,7 @@ impl ShardCopier<'_> {
             node_id: shard.node_id,
             after: writer.after.clone(),
             known: page.iter().map(range).collect(),
+            secrets: self.secrets,
         };
         let mut parts = self.admin.latest().read_backup(request).await?;
         loop {

@@ -54,6 +54,27 @@ pub async fn create_incremental(
     full_every: Duration,
     interrupt: impl Future<Output = ()>,
 ) -> Result<CreatedBackup, Error> {
+    create_as(admin, target, full_every, Purpose::Restore, interrupt).await
+}
+
+/// The use of a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Restore,
+    /// Even a full backup keeps the key ranges of the previous one, so that the standby finds the
+    /// unchanged ones. With `secrets`, it has the users' password hashes and access keys.
+    Standby {
+        secrets: bool,
+    },
+}
+
+pub(crate) async fn create_as(
+    admin: &Admin,
+    target: &Target,
+    full_every: Duration,
+    purpose: Purpose,
+    interrupt: impl Future<Output = ()>,
+) -> Result<CreatedBackup, Error> {
     let mut interrupt = pin!(interrupt);
     let begin = admin.begin_backup(v1::BeginBackupRequest {}).err_into();
     let response = unless(&mut interrupt, begin).await?;
@@ -80,10 +101,18 @@ pub async fn create_incremental(
     };
     target.progress().total_shards.store(response.shards.len() as u64, Ordering::Relaxed);
     let copy = async {
-        let base = Base::open(target, base).await?;
-        let copier = ShardCopier { admin, draft: &draft, backup_id: &response.backup_id, base };
-        let copies = stream::iter(&response.shards).map(|shard| copier.copy(shard));
-        copies.buffered(SHARD_CONCURRENCY).try_collect().await
+        let is_full = base.is_none();
+        let base = match base {
+            None if purpose != Purpose::Restore => {
+                base::select(target, &response, Duration::MAX).await?
+            }
+            base => base,
+        };
+        let (base, backup_id) = (Base::open(target, base).await?, &response.backup_id);
+        let secrets = purpose == Purpose::Standby { secrets: true };
+        let copier = ShardCopier { admin, draft: &draft, backup_id, base, is_full, secrets };
+        let copies = Vec::from_iter(response.shards.iter().map(|shard| copier.copy(shard)));
+        stream::iter(copies).buffered(SHARD_CONCURRENCY).try_collect().await
     };
     let copied = unless(interrupt, copy).await;
     end.await;

@@ -15,6 +15,7 @@
 //! | `draft` | a backup that is being written: completes it, or deletes it after a failure |
 //! | `listing` | lists the backups in a target and selects the newest |
 //! | `create`, `verify`, `restore`, `prune` | the operations on backups |
+//! | [`standby`], `changes` | apply each backup's changed ranges to a second cluster |
 //! | `assemble` | writes a backup from rows that were read without a cluster |
 //!
 //! ```text
@@ -30,6 +31,7 @@
 mod assemble;
 mod base;
 mod bucket;
+mod changes;
 mod copy;
 mod create;
 mod draft;
@@ -43,6 +45,7 @@ mod prune;
 mod reader;
 mod restore;
 mod retry;
+pub mod standby;
 mod target;
 mod variables;
 mod verify;

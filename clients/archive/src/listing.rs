@@ -105,7 +105,8 @@ async fn inspect_backup(target: &Target, name: String) -> Result<ListedBackup, E
 /// # Errors
 /// The target can't be listed.
 pub async fn list(target: &Target) -> Result<Vec<ListedBackup>, Error> {
-    let names = target.list_directories().await?.into_iter().filter(|name| name != LOST_AND_FOUND);
+    let mut names = target.list_directories().await?;
+    names.retain(|name| name != LOST_AND_FOUND);
     let inspected = stream::iter(names).map(|name| async {
         let mut backup = inspect_backup(target, name).await?;
         if let BackupState::Complete(manifest) = backup.state {

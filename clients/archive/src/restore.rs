@@ -63,7 +63,7 @@ pub async fn restore(
 }
 
 /// Parses a 16-byte backup id from the manifest's 32 hexadecimal digits.
-fn parse_backup_id(text: &str) -> Option<Bytes> {
+pub(crate) fn parse_backup_id(text: &str) -> Option<Bytes> {
     let number = u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32)?;
     Some(Bytes::copy_from_slice(&number.to_be_bytes()))
 }

@@ -6,6 +6,7 @@ use latest::backup_client::BackupClient as LatestBackupClient;
 use latest::cluster_client::ClusterClient as LatestClusterClient;
 use latest::feeds_client::FeedsClient as LatestFeedsClient;
 use latest::log_client::LogClient as LatestLogClient;
+use latest::mirrors_client::MirrorsClient;
 use latest::topics_client::TopicsClient as LatestTopicsClient;
 use v1::access_client::AccessClient;
 use v1::backup_client::BackupClient;
@@ -130,6 +131,24 @@ calls! {
     LatestLogClient Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
     /// Gives up a record batch of which no replica has an intact copy.
     LatestLogClient IfNoEffect skip_damaged(SkipDamagedRequest) -> SkipDamagedResponse;
+    /// Returns the backup that a standby holds or is applying.
+    LatestBackupClient Always describe_standby(DescribeStandbyRequest) -> DescribeStandbyResponse;
+    /// Begins or resumes applying a backup to a standby.
+    LatestBackupClient Always follow_backup(FollowBackupRequest) -> BeginRestoreResponse;
+    /// Makes a key range of a standby's shard equal to the rows of a backup.
+    LatestBackupClient Always replace_range(ReplaceRangeRequest) -> RestorePartResponse;
+    /// Reports that a standby has all parts of its backup.
+    LatestBackupClient Always complete_backup(FinishRestoreRequest) -> FinishRestoreResponse;
+    /// Creates a mirror of a Kafka topic, or updates its partitions and configs.
+    MirrorsClient Always sync_mirror(SyncMirrorRequest) -> SyncMirrorResponse;
+    /// Returns one page of mirrors.
+    MirrorsClient Always list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
+    /// Copies a range of a partition's offsets to a mirror.
+    MirrorsClient Always append_mirror(AppendMirrorRequest) -> AppendMirrorResponse;
+    /// Copies committed offsets of a consumer group from the source of mirrors.
+    MirrorsClient Always copy_offsets(CopyOffsetsRequest) -> CopyOffsetsResponse;
+    /// Makes a mirror an ordinary topic.
+    MirrorsClient Always promote_mirror(PromoteMirrorRequest) -> PromoteMirrorResponse;
     /// Omits the record at which a feed is paused because its queue refuses that record.
     LatestFeedsClient IfNoEffect skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
 }

@@ -48,7 +48,9 @@ pub use kontiki_cluster::backup;
 pub use kontiki_events as events;
 pub use kontiki_events::lookups;
 pub use kontiki_groups as groups;
-pub use kontiki_log::{ProducerInfo, browse, fetch, offsets, produce, records, subscriptions};
+pub use kontiki_log::{
+    ProducerInfo, browse, fetch, mirror, offsets, produce, records, subscriptions,
+};
 pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, inspection, requests};
 pub use kontiki_schemas as schemas;

@@ -24,7 +24,8 @@
 //! | `access` | users, roles and rules |
 //! | `kafka_access` | Kafka's ACLs, SCRAM credentials and client quotas |
 //! | `kafka_configs` | Kafka's configs of groups and brokers |
-//! | `backup` | backup and restore |
+//! | `backup` | backup, restore and standby |
+//! | `mirrors` | copies of Kafka topics and their offsets |
 //! | `activity`, `history` | statistics that the console polls |
 //!
 //! `caller` authorizes requests and counts their outcomes, once for all protocols. `revocation`
@@ -52,6 +53,7 @@ mod kafka_access;
 mod kafka_configs;
 mod log;
 mod lookups;
+mod mirrors;
 mod moves;
 mod queues;
 mod redaction;

@@ -18,6 +18,7 @@ mod globals;
 mod group;
 mod key;
 mod lines;
+mod link;
 mod lookup;
 mod message;
 mod moves;
@@ -110,6 +111,9 @@ pub enum ClientCommand {
     /// AWS_ENDPOINT_URL.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Migrate from Kafka, push messages to URLs, or keep a standby cluster
+    #[command(subcommand)]
+    Link(link::LinkCommand),
 }
 
 /// Runs a client command.
@@ -145,6 +149,7 @@ pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), Comman
         ClientCommand::Role(command) => Box::pin(access::role(command, globals)).await,
         ClientCommand::Rule(command) => Box::pin(access::rule(command, globals)).await,
         ClientCommand::Backup(command) => Box::pin(backup::run(command, globals)).await,
+        ClientCommand::Link(command) => Box::pin(link::run(command, globals)).await,
     };
     match result {
         // The reader closed the pipe, as `| head` does. This is not an error.

@@ -45,6 +45,23 @@ impl Node {
         }
     }
 
+    /// Checks that the cluster's feature level supports `feature`, such as "a mirror".
+    ///
+    /// # Errors
+    /// As [`check_level`](Self::check_level).
+    pub fn require_level(&self, needed: FeatureLevel, feature: &str) -> Result<(), Error> {
+        self.check_level(|level| {
+            let detail = || {
+                format!(
+                    "{feature} requires feature level {needed}, but the cluster is at {level}: \
+                     upgrade all nodes, then run `kontiki cluster raise-feature-level`"
+                )
+            };
+            let error = || Error::new(Kind::Conflict, crate::Code::UNSUPPORTED, detail());
+            if level < needed { Err(error()) } else { Ok(()) }
+        })
+    }
+
     /// Returns the cluster's feature level, for data shards to adopt. Returns `None` if some nodes
     /// may be too old to understand the `RaiseLevel` command.
     #[must_use]
@@ -308,6 +325,7 @@ fn retry_safety(command: &partition::Command) -> Retries {
         | Command::EraseRecords(_)
         | Command::FinishSweep { .. }
         | Command::Move { .. }
+        | Command::AppendMirrored(_)
         | Command::RaiseLevel { .. } => Retries::Safe,
         // Committing an offset is idempotent, because offsets only increase. Resetting one is
         // idempotent only with a nonzero `generation`, by which the shard detects a retry.

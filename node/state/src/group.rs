@@ -107,6 +107,10 @@ pub struct CommittedOffset {
     /// projector's writes.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub is_checkpoint: bool,
+    /// If the offset was copied from the source of a mirror, a time before it was read there, in
+    /// milliseconds since 1970.
+    #[n(5)]
+    pub copied_ms: Option<i64>,
 }
 
 impl CommittedOffset {

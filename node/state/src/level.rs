@@ -185,6 +185,10 @@ impl FeatureLevel {
     pub const AUTOPILOT: Self = Self(9);
     /// The feature level from which partitions can move between shards.
     pub const PARTITION_MOVES: Self = Self(9);
+    /// The feature level that introduces mirrors of Kafka topics.
+    pub const MIRRORS: Self = Self(9);
+    /// The feature level from which a cluster can be, or have, a standby.
+    pub const STANDBY: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

@@ -16,6 +16,7 @@ mod hooks;
 mod kind;
 pub mod lookups;
 mod machine;
+pub mod mirror;
 pub mod moves;
 mod position;
 mod producers;

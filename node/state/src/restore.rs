@@ -2,7 +2,10 @@
 //!
 //! A shard receives the backup's rows in numbered parts, applies each part once, and switches to
 //! the restored state at the end. Until then it serves no other requests.
+//!
+//! A [standby](Standby) is a restore that has not finished, and moves on to newer backups.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -73,6 +76,77 @@ pub enum RestoreCommand {
         #[n(0)]
         backup: BackupId,
     },
+    /// Makes the shard a standby, or moves it on to a newer backup. The catalog decides, and the
+    /// data shards follow. This and the next two variants require the feature level
+    /// [`STANDBY`](crate::level::FeatureLevel::STANDBY).
+    #[n(4)]
+    Follow {
+        /// The backup to apply next.
+        #[n(0)]
+        backup: BackupId,
+        /// The backup's properties; `complete_ms` is ignored.
+        #[n(1)]
+        standby: Standby,
+    },
+    /// Like `Part`, for a standby: makes a key range of a data shard equal to the rows. If the range
+    /// has many rows, it only deletes some, and must be repeated until the part is counted. The
+    /// catalog ignores the range, because it gets all its rows from each backup.
+    #[n(5)]
+    Replace {
+        /// The backup being applied.
+        #[n(0)]
+        backup: BackupId,
+        /// Sequence number of this part of the backup's changes, starting at 0.
+        #[n(1)]
+        number: u64,
+        /// The range begins after this key; if it is empty, at the first row.
+        #[cbor(n(2), with = "minicbor::bytes")]
+        after: Vec<u8>,
+        /// The range's last key; if it is empty, the range extends to the last row.
+        #[cbor(n(3), with = "minicbor::bytes")]
+        last: Vec<u8>,
+        /// The rows, in key order.
+        #[n(4)]
+        rows: Vec<RestoredRow>,
+    },
+    /// Tells the catalog of a standby that every shard has all parts of the backup.
+    #[n(6)]
+    Complete {
+        /// The backup that was applied.
+        #[n(0)]
+        backup: BackupId,
+    },
+}
+
+/// The state of a cluster that follows the backups of another, its primary.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Standby {
+    /// The primary's cluster id.
+    #[n(0)]
+    pub primary: String,
+    /// The point in time of the current backup, in milliseconds since 1970. It only increases.
+    #[n(1)]
+    pub time_ms: i64,
+    /// The number of data shards in the current backup.
+    #[n(2)]
+    pub shard_count: u32,
+    /// The backup whose unchanged ranges are kept; `None` if all ranges are replaced. It is stored
+    /// so that all links number the parts alike.
+    #[n(3)]
+    pub base: Option<BackupId>,
+    /// The age of the data above which the standby counts as behind, in milliseconds.
+    #[n(4)]
+    pub behind_ms_max: u64,
+    /// The point in time of the last backup that was applied completely. Only the catalog has it.
+    #[n(5)]
+    pub complete_ms: Option<i64>,
+}
+
+impl Standby {
+    /// Whether all shards have the current backup, so that the standby can be promoted.
+    pub fn is_complete(&self) -> bool {
+        self.complete_ms == Some(self.time_ms)
+    }
 }
 
 /// The next offset of each queue. Queues that never had a message are omitted.
@@ -96,7 +170,12 @@ impl RestoreCommand {
     pub fn new_era(&self) -> Option<&NewEra> {
         match self {
             Self::Finish { era, .. } => era.as_ref(),
-            Self::Begin { .. } | Self::Part { .. } | Self::QueueEnds { .. } => None,
+            Self::Begin { .. }
+            | Self::Part { .. }
+            | Self::QueueEnds { .. }
+            | Self::Follow { .. }
+            | Self::Replace { .. }
+            | Self::Complete { .. } => None,
         }
     }
 
@@ -105,7 +184,10 @@ impl RestoreCommand {
             Self::Begin { backup }
             | Self::Part { backup, .. }
             | Self::Finish { backup, .. }
-            | Self::QueueEnds { backup } => *backup,
+            | Self::QueueEnds { backup }
+            | Self::Follow { backup, .. }
+            | Self::Replace { backup, .. }
+            | Self::Complete { backup } => *backup,
         }
     }
 }
@@ -136,7 +218,7 @@ pub struct RestoreStatus {
 }
 
 /// The stored state of a restore.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Progress {
     /// The backup being restored.
     #[n(0)]
@@ -148,6 +230,9 @@ pub struct Progress {
     /// shards, once the restore has finished.
     #[n(2)]
     pub era: Option<Era>,
+    /// Set if the cluster is, or was, a standby.
+    #[n(3)]
+    pub standby: Option<Standby>,
 }
 
 /// The action that a restore command requires.
@@ -161,6 +246,10 @@ pub enum Step {
     StorePart,
     /// Switch to the restored state.
     Finish,
+    /// Begin applying the next backup to a standby.
+    Advance,
+    /// Record that a standby's backup is applied.
+    Complete,
 }
 
 impl Progress {
@@ -169,49 +258,95 @@ impl Progress {
     /// # Errors
     /// Fails if the command belongs to another backup or is out of order.
     pub fn step(
-        current: Option<Self>,
+        current: Option<&Self>,
         command: &RestoreCommand,
     ) -> Result<(Step, Self), Rejection> {
         let backup = command.backup();
-        let Some(current) = current else {
-            return match command {
-                RestoreCommand::Begin { .. } => {
-                    Ok((Step::Begin, Self { backup, done: RestoreStatus::default(), era: None }))
-                }
-                RestoreCommand::Part { .. }
-                | RestoreCommand::Finish { .. }
-                | RestoreCommand::QueueEnds { .. } => Err(Rejection::NotRestorable(
-                    "no restore is in progress: start one first".to_owned(),
-                )),
-            };
+        let refuse = |text: String| Err(Rejection::NotRestorable(text));
+        if let RestoreCommand::Follow { standby, .. } = command {
+            return Self::follow(current, backup, standby);
+        }
+        let Some(current) = current.cloned() else {
+            if matches!(command, RestoreCommand::Begin { .. }) {
+                return Ok((Step::Begin, Self::new(backup, None)));
+            }
+            return refuse("no restore is in progress: start one first".to_owned());
         };
-        if current.backup != backup {
-            return Err(Rejection::NotRestorable(format!(
+        if current.backup != backup && current.standby.is_some() {
+            return refuse(format!("this standby is at backup {}, not {backup}", current.backup));
+        } else if current.backup != backup {
+            return refuse(format!(
                 "backup {} is already restored or being restored into this cluster: to restore a \
                  different backup, bootstrap a new cluster",
                 current.backup
-            )));
+            ));
         }
         let RestoreStatus { parts, finished } = current.done;
-        let at = |parts, finished| Self { done: RestoreStatus { parts, finished }, ..current };
-        match command {
+        let at =
+            |parts, finished| Self { done: RestoreStatus { parts, finished }, ..current.clone() };
+        match (command, &current.standby) {
             _ if finished => Ok((Step::AlreadyApplied, current)),
-            RestoreCommand::Begin { .. } | RestoreCommand::QueueEnds { .. } => {
-                Ok((Step::AlreadyApplied, current))
+            (RestoreCommand::Part { .. }, Some(_))
+            | (RestoreCommand::Replace { .. } | RestoreCommand::Complete { .. }, None) => {
+                refuse("a standby and a restore cannot share a cluster".to_owned())
             }
-            RestoreCommand::Part { number, .. } if *number < parts => {
-                Ok((Step::AlreadyApplied, current))
+            (RestoreCommand::Complete { .. }, Some(standby)) => {
+                let standby = Standby { complete_ms: Some(standby.time_ms), ..standby.clone() };
+                Ok((Step::Complete, Self { standby: Some(standby), ..current }))
             }
-            RestoreCommand::Part { number, .. } if *number == parts => {
-                Ok((Step::StorePart, at(parts + 1, false)))
+            (RestoreCommand::Part { number, .. } | RestoreCommand::Replace { number, .. }, _) => {
+                match number.cmp(&parts) {
+                    Ordering::Less => Ok((Step::AlreadyApplied, current)),
+                    Ordering::Equal => Ok((Step::StorePart, at(parts + 1, false))),
+                    Ordering::Greater => {
+                        Err(Rejection::invalid("part", number, &parts.to_string()))
+                    }
+                }
             }
-            RestoreCommand::Finish { parts: all, .. } if *all == parts => {
+            (RestoreCommand::Finish { parts: all, .. }, _) if *all == parts => {
                 Ok((Step::Finish, at(parts, true)))
             }
-            RestoreCommand::Part { number, .. } | RestoreCommand::Finish { parts: number, .. } => {
-                Err(Rejection::invalid("part", number, &parts.to_string()))
+            (RestoreCommand::Finish { parts: all, .. }, _) => {
+                Err(Rejection::invalid("part", all, &parts.to_string()))
             }
+            (
+                RestoreCommand::Begin { .. }
+                | RestoreCommand::QueueEnds { .. }
+                | RestoreCommand::Follow { .. },
+                _,
+            ) => Ok((Step::AlreadyApplied, current)),
         }
+    }
+
+    fn new(backup: BackupId, standby: Option<Standby>) -> Self {
+        Self { backup, done: RestoreStatus::default(), era: None, standby }
+    }
+
+    fn follow(
+        current: Option<&Self>,
+        backup: BackupId,
+        next: &Standby,
+    ) -> Result<(Step, Self), Rejection> {
+        let at = |complete_ms| Self::new(backup, Some(Standby { complete_ms, ..next.clone() }));
+        let Some(current) = current else { return Ok((Step::Begin, at(None))) };
+        let problem = match &current.standby {
+            None => "this cluster is restored from a backup: a standby needs a new one".to_owned(),
+            Some(_) if current.backup == backup => {
+                return Ok((Step::AlreadyApplied, current.clone()));
+            }
+            Some(_) if current.done.finished => {
+                "this cluster was promoted, and follows no more backups".to_owned()
+            }
+            Some(Standby { primary, .. }) if *primary != next.primary => format!(
+                "this standby follows cluster {primary}, not {}: use a new cluster",
+                next.primary
+            ),
+            Some(standby) if standby.time_ms >= next.time_ms => {
+                format!("this standby is at backup {}, which is newer", current.backup)
+            }
+            Some(standby) => return Ok((Step::Advance, at(standby.complete_ms))),
+        };
+        Err(Rejection::NotRestorable(problem))
     }
 
     /// Encodes the progress as a row value.
@@ -247,22 +382,22 @@ mod tests {
         let part = |number| RestoreCommand::Part { backup: BACKUP, number, rows: Vec::new() };
         let finish = |parts| RestoreCommand::Finish { backup: BACKUP, parts, era: None };
         let step =
-            |current: Progress, command: &RestoreCommand| Progress::step(Some(current), command);
+            |current: &Progress, command: &RestoreCommand| Progress::step(Some(current), command);
         assert!(Progress::step(None, &part(0)).is_err());
         let (first, begun) = Progress::step(None, &begin).unwrap();
         assert_eq!((first, begun.done), (Step::Begin, RestoreStatus::default()));
-        assert!(step(begun, &part(1)).is_err() && step(begun, &finish(1)).is_err());
-        let (action, one) = step(begun, &part(0)).unwrap();
+        assert!(step(&begun, &part(1)).is_err() && step(&begun, &finish(1)).is_err());
+        let (action, one) = step(&begun, &part(0)).unwrap();
         assert_eq!((action, one.done.parts), (Step::StorePart, 1));
-        assert_eq!(step(one, &part(0)), Ok((Step::AlreadyApplied, one)));
-        assert_eq!(step(one, &begin), Ok((Step::AlreadyApplied, one)));
-        let (last, done) = step(one, &finish(1)).unwrap();
+        assert_eq!(step(&one, &part(0)), Ok((Step::AlreadyApplied, one.clone())));
+        assert_eq!(step(&one, &begin), Ok((Step::AlreadyApplied, one.clone())));
+        let (last, done) = step(&one, &finish(1)).unwrap();
         assert_eq!((last, done.done), (Step::Finish, RestoreStatus { parts: 1, finished: true }));
         for retry in [begin, part(0), part(5), finish(1)] {
-            assert_eq!(step(done, &retry), Ok((Step::AlreadyApplied, done)));
+            assert_eq!(step(&done, &retry), Ok((Step::AlreadyApplied, done.clone())));
         }
         let other = RestoreCommand::Begin { backup: BackupId([8; 16]) };
-        assert!(matches!(step(done, &other), Err(Rejection::NotRestorable(_))));
+        assert!(matches!(step(&done, &other), Err(Rejection::NotRestorable(_))));
         assert_eq!(Progress::decode(ShardId(1), &done.encode()).unwrap(), done);
     }
 
@@ -273,7 +408,8 @@ mod tests {
         let bytes = [&[1, 0x82, 2, 0x82, 0x81][..], &id, &[5]].concat();
         assert_eq!(codec::encode(1, &finish), bytes);
         assert_eq!(codec::decode(1, &bytes), Ok(finish));
-        let progress = Progress { backup: BACKUP, done: RestoreStatus::default(), era: None };
+        let progress =
+            Progress { backup: BACKUP, done: RestoreStatus::default(), era: None, standby: None };
         assert_eq!(progress.encode(), [&[1, 0x82, 0x81][..], &id, &[0x82, 0, 0xf4]].concat());
     }
 }

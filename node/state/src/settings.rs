@@ -110,6 +110,21 @@ pub struct Settings {
     /// their limits from the [`KafkaConfigs`] `segment.ms` and `segment.bytes`.
     #[cbor(n(18), with = "crate::codec::unset", has_nil)]
     pub compaction_spares_recent: bool,
+    /// Whether the topic is a [mirror](Overrides::mirror) that is not promoted. It then gets records
+    /// only from its source, and removes them only when the source does.
+    #[cbor(n(19), with = "crate::codec::unset", has_nil)]
+    pub is_mirror: bool,
+}
+
+/// The origin of a topic that was created as a copy of another system's topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct MirrorOf {
+    /// Identifies the source's cluster and topic. Empty if `kontiki recover` has lost it.
+    #[n(0)]
+    pub source: String,
+    /// Whether the topic has become an ordinary one. That is final.
+    #[n(1)]
+    pub is_promoted: bool,
 }
 
 impl Default for Settings {
@@ -134,6 +149,7 @@ impl Default for Settings {
             lookups: false,
             schema_subject: None,
             compaction_spares_recent: false,
+            is_mirror: false,
         }
     }
 }
@@ -214,6 +230,9 @@ pub struct Overrides {
     /// Kafka producers, and the segment limits to compaction.
     #[cbor(n(22), with = "crate::codec::unset", has_nil)]
     pub kafka_configs: KafkaConfigs,
+    /// Set only at creation. It has no [`SettingName`], so no change of settings can reset it.
+    #[n(23)]
+    pub mirror: Option<MirrorOf>,
 }
 
 /// Passes the list of all settings that are `Copy` to the macro `$apply`, so that the list exists
@@ -252,9 +271,14 @@ impl Overrides {
             defaults.retention_ms = UNLIMITED;
         }
         let schema_subject = self.schema_subject.clone().filter(|name| !name.is_empty());
+        let is_mirror = self.mirror.as_ref().is_some_and(|mirror| !mirror.is_promoted);
         macro_rules! build {
             ($(($field:ident, $name:ident)),+) => {
-                Settings { $($field: self.$field.unwrap_or(defaults.$field),)+ schema_subject }
+                Settings {
+                    $($field: self.$field.unwrap_or(defaults.$field),)+
+                    schema_subject,
+                    is_mirror,
+                }
             };
         }
         each_setting!(build)
@@ -265,6 +289,7 @@ impl Overrides {
         let mut overrides = Self {
             event_store: settings.event_store.then_some(true),
             schema_subject: settings.schema_subject.clone(),
+            mirror: settings.is_mirror.then(MirrorOf::default),
             ..Self::default()
         };
         let defaults = overrides.effective();
@@ -279,7 +304,8 @@ impl Overrides {
         overrides
     }
 
-    /// Overwrites each setting for which `set` has a value, and keeps the others.
+    /// Overwrites each setting for which `set` has a value, and keeps the others. A mirror can only
+    /// be promoted.
     pub fn set(&mut self, set: &Overrides) {
         macro_rules! merge {
             ($(($field:ident, $name:ident)),+) => {
@@ -289,6 +315,9 @@ impl Overrides {
         each_setting!(merge);
         if set.schema_subject.is_some() {
             self.schema_subject.clone_from(&set.schema_subject);
+        }
+        if let (Some(mirror), Some(changed)) = (&mut self.mirror, &set.mirror) {
+            mirror.is_promoted |= changed.is_promoted;
         }
         self.kafka_configs.extend(set.kafka_configs.clone());
         self.kafka_configs.retain(|_, value| value.is_some());

@@ -7,6 +7,7 @@
 mod era;
 mod machine;
 mod moves;
+mod replace;
 mod restore;
 
 use bytes::Bytes;

@@ -12,6 +12,10 @@ use crate::{
     TimestampType,
 };
 
+/// The position and mask of the attribute bit that marks a delete horizon.
+const DELETE_HORIZON_AT: usize = 22;
+const DELETE_HORIZON: u8 = 1 << 6;
+
 /// A record batch with a valid header and checksum. Clones share the bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
@@ -53,6 +57,25 @@ impl Batch {
             return Err(Error::Trailing { field: "record batch", bytes });
         }
         Ok(Self { header, bytes })
+    }
+
+    /// Like [`Batch::parse`], for a batch from the log of a Kafka broker. Clears the mark with
+    /// which its compaction stores a delete horizon as the base timestamp (KIP-534). The records'
+    /// timestamps are relative to that base, so they do not change.
+    ///
+    /// # Errors
+    /// Same as [`Batch::parse`].
+    pub fn parse_compacted(bytes: Bytes, limits: &Limits) -> Result<Self, Error> {
+        if bytes.get(DELETE_HORIZON_AT).is_none_or(|bits| bits & DELETE_HORIZON == 0) {
+            return Self::parse(bytes, limits);
+        }
+        let (computed, mut bytes) = (checksum(&bytes), into_mutable(bytes));
+        bytes.get_mut(DELETE_HORIZON_AT).into_iter().for_each(|bits| *bits &= !DELETE_HORIZON);
+        let Self { header, bytes } = Self::from_verified(bytes.freeze(), limits)?;
+        if computed != header.crc {
+            return Err(Error::Checksum { stored: header.crc, computed });
+        }
+        Ok(Self::seal(header, into_mutable(bytes)))
     }
 
     /// Splits the first batch off `bytes`, which may contain several.
@@ -152,6 +175,21 @@ impl Batch {
     pub fn with_max_timestamp(self, max_timestamp: i64) -> Self {
         let header = BatchHeader { max_timestamp, ..self.header };
         Self::seal(header, into_mutable(self.bytes))
+    }
+
+    /// Removes the producer and its transaction, and sets the header's fields that follow from the
+    /// records. Copies the bytes if they are shared and the header changes.
+    #[must_use]
+    pub fn without_producer(self, last_offset_delta: u32, max_timestamp: i64) -> Self {
+        let (producer, transactional) = (None, false);
+        let header = BatchHeader {
+            producer,
+            transactional,
+            last_offset_delta,
+            max_timestamp,
+            ..self.header
+        };
+        if header == self.header { self } else { Self::seal(header, into_mutable(self.bytes)) }
     }
 
     /// Returns an iterator that decodes the records lazily. A compressed batch is decompressed up

@@ -30,6 +30,8 @@ pub struct BatchBuilder {
     /// Space for the header, followed by the records. Empty until the first record is added.
     buffer: BytesMut,
     record_count: u32,
+    /// The number of offsets without a record.
+    skipped: u32,
     base_timestamp: i64,
     max_timestamp: i64,
     /// Capacity to reserve for the next batch; by default the size of the previous one.
@@ -48,6 +50,7 @@ impl BatchBuilder {
             limits,
             buffer: BytesMut::new(),
             record_count: 0,
+            skipped: 0,
             base_timestamp: 0,
             max_timestamp: 0,
             reserve_bytes: HEADER_BYTES,
@@ -109,6 +112,12 @@ impl BatchBuilder {
         self.push_with(timestamp, key, value, headers)
     }
 
+    /// Gives the next record this offset delta, which makes the batch sparse. It must be above that
+    /// of the previous record, and a record must follow.
+    pub fn skip_to(&mut self, offset_delta: u32) {
+        self.skipped = self.skipped.max(offset_delta.saturating_sub(self.record_count));
+    }
+
     /// Like [`BatchBuilder::push`], but takes the headers as name-value pairs. Iterates over them
     /// twice.
     ///
@@ -130,7 +139,8 @@ impl BatchBuilder {
             value: timestamp,
             expected: "a value within 2^63 ms of the first record's timestamp",
         })?;
-        let (body, header_count) = body_bytes(delta, position, key, value, headers.clone());
+        let offset_delta = position.saturating_add(self.skipped);
+        let (body, header_count) = body_bytes(delta, offset_delta, key, value, headers.clone());
         at_most("header count", header_count, "headers_max", self.limits.headers_max.into())?;
         let record = body.saturating_add(varint::size(body as i64));
         self.check_uncompressed_size(record)?;
@@ -141,7 +151,7 @@ impl BatchBuilder {
         varint::write(out, body as i64);
         out.put_u8(RECORD_ATTRIBUTES);
         varint::write(out, delta);
-        varint::write(out, i64::from(position));
+        varint::write(out, i64::from(offset_delta));
         write_nullable(out, key);
         write_nullable(out, value);
         varint::write(out, i64::try_from(header_count).unwrap_or(i64::MAX));
@@ -183,7 +193,7 @@ impl BatchBuilder {
     /// Discards the records.
     pub fn clear(&mut self) {
         self.buffer.clear();
-        self.record_count = 0;
+        (self.record_count, self.skipped) = (0, 0);
     }
 
     /// Builds a batch with base offset 0 and unknown leader epoch, and empties the builder. Stores
@@ -252,7 +262,7 @@ impl BatchBuilder {
             timestamp_type: TimestampType::Create,
             transactional,
             control,
-            last_offset_delta,
+            last_offset_delta: last_offset_delta.saturating_add(self.skipped),
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,
             producer,

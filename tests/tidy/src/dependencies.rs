@@ -22,7 +22,7 @@ const LAYERS: &[&[&str]] = &[
     &["bench", "kontiki"],
     &["compare", "features", "it", "tidy"],
 ];
-const CLIENTS: &[&str] = &["archive", "client", "cqrs"];
+const CLIENTS: &[&str] = &["archive", "client", "cqrs", "link"];
 const SERVICES: &[&str] = &[
     "access",
     "cluster",
@@ -68,11 +68,11 @@ const EXCLUSIVE: &[(&str, &[&str])] = &[
     ("aes", &["encryption"]),
     ("openraft", &["raft"]),
     ("turmoil", &["simulation"]),
-    // The benchmarks and the simulation use it as a client.
-    ("kafka-protocol", &["kafka", "bench", "simulation"]),
+    // The benchmarks, the simulation and links use it as a client.
+    ("kafka-protocol", &["kafka", "bench", "link", "simulation"]),
     ("object_store", &["archive"]),
     // The server exports traces with it.
-    ("reqwest", &["archive", "server"]),
+    ("reqwest", &["archive", "link", "server"]),
     ("lapin", &["bench", "compare"]),
     ("async-nats", &["bench", "compare"]),
 ];

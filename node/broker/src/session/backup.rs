@@ -1,14 +1,16 @@
-//! Backup of the whole cluster, and restore into a new cluster.
+//! Backup of the whole cluster, and restore into a new cluster or a standby.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_access::{Kind, Right};
 use kontiki_cluster::backup::{
-    BackupContents, BackupId, BackupInfo, BackupPartStream, KnownRange, RestoreStatus, Row,
+    BackupContents, BackupId, BackupInfo, BackupPartStream, KnownRange, Progress, RestoreStatus,
+    Row, Standby,
 };
 use kontiki_shards::Error;
-use kontiki_state::catalog::backup::is_access_row;
+use kontiki_state::catalog::Catalog;
+use kontiki_state::catalog::backup::{has_secrets, is_access_row};
 use kontiki_storage::id::{NodeId, ShardId};
 
 use crate::counters::Verb;
@@ -61,8 +63,29 @@ impl Session {
         known: Vec<KnownRange>,
     ) -> Result<BackupPartStream, Error> {
         let call = self.caller.start(Verb::ReadBackup, "")?;
-        let result = self.services.backups.read(backup, replica, after, known).await;
+        let result = self.services.backups.read(backup, replica, after, known, false).await;
         call.finish(result)
+    }
+
+    /// Like [`read_backup`](Self::read_backup) for the catalog, whose rows keep the users' password
+    /// hashes and access keys.
+    ///
+    /// # Errors
+    /// The connection is not encrypted, or the node has no such copy or is unreachable.
+    pub async fn read_backup_secrets(
+        &self,
+        backup: BackupId,
+        node: NodeId,
+        after: Bytes,
+        is_encrypted: bool,
+    ) -> Result<BackupPartStream, Error> {
+        let verb = Verb::ReadBackupSecrets;
+        let call = self.caller.start_with(verb, "", || format!("backup={backup}"))?;
+        let call = call.ensure(self.caller.authorize_for(verb, Right::Read, Kind::Cluster, ""))?;
+        let has_secrets = self.services.node.catalog.read(Catalog::has_secrets);
+        let call = call.ensure(require_tls(has_secrets, is_encrypted))?;
+        let replica = (ShardId::CATALOG, node);
+        call.finish(self.services.backups.read(backup, replica, after, Vec::new(), true).await)
     }
 
     /// Releases the point-in-time shard copies that were taken for a backup.
@@ -137,4 +160,76 @@ impl Session {
         let result = Box::pin(self.services.backups.finish_restore(backup, parts)).await;
         call.finish(result)
     }
+
+    /// Returns the progress of a cluster that is, or was, a standby.
+    ///
+    /// # Errors
+    /// The catalog is unavailable.
+    pub async fn describe_standby(&self) -> Result<Option<Progress>, Error> {
+        let call = self.caller.start(Verb::DescribeStandby, "")?;
+        call.finish(Box::pin(self.services.backups.describe_standby()).await)
+    }
+
+    /// Begins or resumes applying a backup to this standby. Returns each shard's progress.
+    ///
+    /// # Errors
+    /// The cluster cannot follow this backup, or a shard is unavailable.
+    pub async fn follow_backup(
+        &self,
+        backup: BackupId,
+        standby: Standby,
+        feature_level: u32,
+    ) -> Result<BTreeMap<ShardId, RestoreStatus>, Error> {
+        let detail = || format!("backup={backup} time_ms={}", standby.time_ms);
+        let call = self.caller.start_with(Verb::FollowBackup, "", detail)?;
+        let follow = self.services.backups.follow_backup(backup, standby, feature_level);
+        call.finish(Box::pin(follow).await)
+    }
+
+    /// Makes a key range of a standby's shard equal to the rows of a part.
+    ///
+    /// # Errors
+    /// The checksum does not match, the part is out of order, the shard is unavailable, or the rows
+    /// have secrets and the connection is not encrypted.
+    pub async fn replace_range(
+        &self,
+        backup: BackupId,
+        part: (ShardId, u64),
+        range: (Bytes, Bytes),
+        (rows, crc): (Vec<Row>, u32),
+        is_encrypted: bool,
+    ) -> Result<RestoreStatus, Error> {
+        let mut call = self.caller.start(Verb::ReplaceRange, "")?;
+        if part.0 == ShardId::CATALOG && rows.iter().any(|row| is_access_row(&row.key)) {
+            let (verb, kind) = (Verb::ReplaceRange, Kind::Access);
+            call = call.ensure(self.caller.authorize_for(verb, Right::Alter, kind, ""))?;
+            let has_secrets = rows.iter().any(|row| has_secrets(&row.key, &row.value));
+            call = call.ensure(require_tls(has_secrets, is_encrypted))?;
+        }
+        let replace = self.services.backups.replace_range(backup, part, range, (rows, crc));
+        call.finish(Box::pin(replace).await)
+    }
+
+    /// Records that this standby has all parts of its backup.
+    ///
+    /// # Errors
+    /// Parts are missing, or a shard is unavailable.
+    pub async fn complete_backup(
+        &self,
+        backup: BackupId,
+        parts: BTreeMap<ShardId, u64>,
+    ) -> Result<(), Error> {
+        let call =
+            self.caller.start_with(Verb::CompleteBackup, "", || format!("backup={backup}"))?;
+        call.finish(Box::pin(self.services.backups.complete_backup(backup, parts)).await)
+    }
+}
+
+fn require_tls(has_secrets: bool, is_encrypted: bool) -> Result<(), Error> {
+    if has_secrets && !is_encrypted {
+        let expected = "TLS, because the backup has passwords or access keys: enable TLS, or set \
+                        credentials = false in the link's file";
+        return Err(Error::invalid("the connection", "unencrypted", expected));
+    }
+    Ok(())
 }

@@ -119,10 +119,14 @@ impl From<GlobalArgs> for Globals {
 }
 
 impl Globals {
-    pub(super) fn client(&self) -> Result<Client, CommandError> {
+    pub(super) fn addresses(&self) -> Vec<String> {
         let addresses = self.bootstrap.iter().map(|address| address.trim().to_owned());
+        addresses.filter(|address| !address.is_empty()).collect()
+    }
+
+    pub(super) fn client(&self) -> Result<Client, CommandError> {
         let options = Options {
-            bootstrap: addresses.filter(|address| !address.is_empty()).collect(),
+            bootstrap: self.addresses(),
             request_timeout_ms: self.timeout_ms.min(30_000),
             retry_timeout_ms: self.timeout_ms,
             ..Options::default()

@@ -1,12 +1,14 @@
-//! `kontiki.v1.Backup`: backup and restore.
+//! `kontiki.v1.Backup`: backup, restore and standby.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_broker::Error;
 use kontiki_broker::backup::{
-    BackupContents, BackupId, BackupInfo, BackupPart, KnownRange, RestoreStatus, Row,
+    BackupContents, BackupId, BackupInfo, BackupPart, KnownRange, Progress, RestoreStatus, Row,
+    Standby,
 };
+use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::backup_server::Backup;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -28,6 +30,10 @@ calls! {
         timed self::begin_restore(BeginRestoreRequest) -> BeginRestoreResponse;
         timed self::restore_part(RestorePartRequest) -> RestorePartResponse;
         timed self::finish_restore(FinishRestoreRequest) -> FinishRestoreResponse;
+        timed self::describe_standby(DescribeStandbyRequest) -> DescribeStandbyResponse;
+        timed self::follow_backup(FollowBackupRequest) -> BeginRestoreResponse;
+        manual self::replace_range(ReplaceRangeRequest) -> RestorePartResponse;
+        timed self::complete_backup(FinishRestoreRequest) -> FinishRestoreResponse;
     }
     streams {
         type ReadBackupStream = PartStream;
@@ -55,13 +61,17 @@ async fn keep_backup(
 async fn read_backup(
     service: &Service,
     request: v1::ReadBackupRequest,
-    _: Call,
+    call: Call,
 ) -> Result<PartStream, Error> {
-    let v1::ReadBackupRequest { backup_id, shard, node_id, after, known } = request;
+    let v1::ReadBackupRequest { backup_id, shard, node_id, after, known, secrets } = request;
     let of = (ShardId(shard), fields::node_id("node_id", node_id)?);
     let range = |it: v1::KnownRange| KnownRange { last_key: it.last_key, digest: it.digest };
     let (backup, known) = (parse_backup_id(&backup_id)?, known.into_iter().map(range).collect());
-    let parts = service.session.read_backup_changes(backup, of, after, known).await?;
+    let parts = if secrets && of.0 == ShardId::CATALOG {
+        service.session.read_backup_secrets(backup, of.1, after, is_encrypted(&call)).await?
+    } else {
+        service.session.read_backup_changes(backup, of, after, known).await?
+    };
     let service = service.clone();
     let parts = ReceiverStream::new(parts).map(move |part| match part {
         Ok(_) if !service.session.client().is_current() => {
@@ -99,14 +109,16 @@ async fn begin_restore(
     let v1::BeginRestoreRequest { backup_id, shard_count, feature_level } = request;
     let backup = parse_backup_id(&backup_id)?;
     let contents = BackupContents { backup, shard_count, feature_level };
-    let begun = service.session.begin_restore(contents).await?;
+    Ok(restore_response(service.session.begin_restore(contents).await?))
+}
+
+fn restore_response(begun: BTreeMap<ShardId, RestoreStatus>) -> v1::BeginRestoreResponse {
     let shard = |(shard, done): (ShardId, RestoreStatus)| v1::RestoredShard {
         shard: shard.0,
         parts: done.parts,
         finished: done.finished,
     };
-    let shards = begun.into_iter().map(shard).collect();
-    Ok(v1::BeginRestoreResponse { shards })
+    v1::BeginRestoreResponse { shards: begun.into_iter().map(shard).collect() }
 }
 
 async fn restore_part(
@@ -129,6 +141,68 @@ async fn finish_restore(
         shards.into_iter().map(|one| (ShardId(one.shard), one.parts)).collect();
     service.session.finish_restore(parse_backup_id(&backup_id)?, parts).await?;
     Ok(v1::FinishRestoreResponse {})
+}
+
+async fn describe_standby(
+    service: &Service,
+    _: v1::DescribeStandbyRequest,
+) -> Result<v1::DescribeStandbyResponse, Error> {
+    let mut response = v1::DescribeStandbyResponse::default();
+    if let Some(Progress { backup, done, standby: Some(standby), .. }) =
+        service.session.describe_standby().await?
+    {
+        let (wire, id) = (response.backup.get_or_insert_default(), |it: BackupId| it.0.to_vec());
+        wire.backup_id = id(backup).into();
+        wire.base_id = standby.base.map(id).unwrap_or_default().into();
+        (wire.cluster_id, wire.time_ms) = (standby.primary, standby.time_ms);
+        (wire.shard_count, wire.behind_ms_max) = (standby.shard_count, standby.behind_ms_max);
+        (response.complete_ms, response.promoted) = (standby.complete_ms, done.finished);
+    }
+    Ok(response)
+}
+
+async fn follow_backup(
+    service: &Service,
+    request: v1::FollowBackupRequest,
+) -> Result<v1::BeginRestoreResponse, Error> {
+    let wire = request.backup.unwrap_or_default();
+    let standby = Standby {
+        primary: wire.cluster_id,
+        time_ms: wire.time_ms,
+        shard_count: wire.shard_count,
+        base: (!wire.base_id.is_empty()).then(|| parse_backup_id(&wire.base_id)).transpose()?,
+        behind_ms_max: wire.behind_ms_max,
+        complete_ms: None,
+    };
+    let (backup, level) = (parse_backup_id(&wire.backup_id)?, request.feature_level);
+    Ok(restore_response(service.session.follow_backup(backup, standby, level).await?))
+}
+
+async fn replace_range(
+    service: &Service,
+    request: v1::ReplaceRangeRequest,
+    call: Call,
+) -> Result<v1::RestorePartResponse, Error> {
+    let v1::RestorePartRequest { backup_id, shard, part, rows, crc } =
+        request.part.unwrap_or_default();
+    let (backup, part) = (parse_backup_id(&backup_id)?, (ShardId(shard), part));
+    let (range, rows) = ((request.after, request.last_key), rows.into_iter().map(row_from_wire));
+    let (rows, is_encrypted) = ((rows.collect(), crc), is_encrypted(&call));
+    let done = service.session.replace_range(backup, part, range, rows, is_encrypted).await?;
+    Ok(v1::RestorePartResponse { parts: done.parts })
+}
+
+async fn complete_backup(
+    service: &Service,
+    request: v1::FinishRestoreRequest,
+) -> Result<v1::FinishRestoreResponse, Error> {
+    let parts = request.shards.iter().map(|one| (ShardId(one.shard), one.parts)).collect();
+    service.session.complete_backup(parse_backup_id(&request.backup_id)?, parts).await?;
+    Ok(v1::FinishRestoreResponse {})
+}
+
+fn is_encrypted(call: &Call) -> bool {
+    call.extensions.get::<PeerInfo>().is_some_and(PeerInfo::is_encrypted)
 }
 
 fn parse_backup_id(id: &Bytes) -> Result<BackupId, Error> {

@@ -16,6 +16,7 @@ use kontiki_proto::latest::feeds_server::FeedsServer;
 use kontiki_proto::latest::inspection_server::InspectionServer;
 use kontiki_proto::latest::log_server::LogServer;
 use kontiki_proto::latest::lookups_server::LookupsServer;
+use kontiki_proto::latest::mirrors_server::MirrorsServer;
 use kontiki_proto::latest::pub_sub_server::PubSubServer;
 use kontiki_proto::latest::queue_server::QueueServer;
 use kontiki_proto::latest::requests_server::RequestsServer;
@@ -35,6 +36,7 @@ const NAMES: &[&str] = &[
     "",
     <LogServer<Service> as NamedService>::NAME,
     <LookupsServer<Service> as NamedService>::NAME,
+    <MirrorsServer<Service> as NamedService>::NAME,
     <TrackingServer<Service> as NamedService>::NAME,
     <QueueServer<Service> as NamedService>::NAME,
     <InspectionServer<Service> as NamedService>::NAME,

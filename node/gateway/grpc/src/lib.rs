@@ -51,6 +51,7 @@ mod inspection;
 mod log;
 mod lookups;
 mod metering;
+mod mirrors;
 pub mod options;
 mod pubsub;
 mod queue;

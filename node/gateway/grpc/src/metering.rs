@@ -33,7 +33,8 @@ const CALL_BYTES: usize = 8 << 10;
 const STREAM_BYTES: usize = 64 << 10;
 
 /// Methods that write records or messages. These are rejected first when memory is low.
-const WRITE_METHODS: [&str; 12] = [
+const WRITE_METHODS: [&str; 13] = [
+    "/kontiki.v1.Mirrors/AppendMirror",
     "/kontiki.v1.Log/Produce",
     "/kontiki.v1.Log/ProduceStream",
     "/kontiki.v1.Queue/Send",

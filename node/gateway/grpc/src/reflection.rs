@@ -222,6 +222,7 @@ mod tests {
                 "kontiki.v1.Inspection",
                 "kontiki.v1.Log",
                 "kontiki.v1.Lookups",
+                "kontiki.v1.Mirrors",
                 "kontiki.v1.PubSub",
                 "kontiki.v1.Queue",
                 "kontiki.v1.Requests",

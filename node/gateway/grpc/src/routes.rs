@@ -14,6 +14,7 @@ use kontiki_proto::latest::groups_server::GroupsServer;
 use kontiki_proto::latest::inspection_server::InspectionServer;
 use kontiki_proto::latest::log_server::LogServer;
 use kontiki_proto::latest::lookups_server::LookupsServer;
+use kontiki_proto::latest::mirrors_server::MirrorsServer;
 use kontiki_proto::latest::pub_sub_server::PubSubServer;
 use kontiki_proto::latest::queue_server::QueueServer;
 use kontiki_proto::latest::requests_server::RequestsServer;
@@ -68,6 +69,7 @@ fn data_routes(layers: &Layers, options: &Options) -> Routes {
     let bytes_max = options.message_bytes_max;
     Routes::new(service!(layers, LogServer, bytes_max))
         .add_service(service!(layers, LookupsServer, bytes_max))
+        .add_service(service!(layers, MirrorsServer, bytes_max))
         .add_service(service!(layers, TrackingServer, options.admin_message_bytes_max))
         .add_service(service!(layers, QueueServer, bytes_max))
         .add_service(service!(layers, InspectionServer, options.admin_message_bytes_max))

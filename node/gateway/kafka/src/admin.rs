@@ -26,6 +26,8 @@ mod scram;
 mod topic_partitions;
 pub(crate) mod update_features;
 
+pub use self::configs::mirror::mirror_spec;
+
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;

@@ -87,7 +87,9 @@ fn invalid(code: Code) -> ResponseError {
             ResponseError::InvalidRecord
         }
         rejection::OFFSET_OUT_OF_RANGE => ResponseError::OffsetOutOfRange,
-        rejection::IS_AN_EVENT_STORE | rejection::POLICY => ResponseError::PolicyViolation,
+        rejection::IS_AN_EVENT_STORE | rejection::POLICY | Code::IS_A_MIRROR => {
+            ResponseError::PolicyViolation
+        }
         rejection::TRANSACTIONS => ResponseError::UnsupportedVersion,
         Code::NOT_A_TOPIC | rejection::IS_A_QUEUE | rejection::TOPIC_NAME => {
             ResponseError::InvalidTopicException

@@ -25,12 +25,27 @@ const CLUSTER_LISTS: [(&str, usize); 5] = [
 ];
 const VHOST_LISTS: [(&str, usize); 5] =
     [("parameters", 1), ("policies", 1), ("queues", 32), ("exchanges", 32), ("bindings", 64)];
+/// The components of parameters, and the keys of policies, that move messages between brokers.
+const LINK_KINDS: [&str; 3] = ["shovel", "federation-upstream", "federation-upstream-set"];
+/// The query parameter with which an import leaves them out.
+const SKIP_FLAG: &str = "skip_links";
 
 pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Value) -> Result {
     call.require_tag(Tag::Administrator)?;
     only.map(|host| call.host(host)).transpose()?;
     let lists =
         if only.is_some() { VHOST_LISTS.to_vec() } else { [CLUSTER_LISTS, VHOST_LISTS].concat() };
+    let may_skip = call.query_flag(SKIP_FLAG);
+    let (body, skipped) = without_links(body);
+    if let Some(first) = skipped.first().filter(|_| !may_skip) {
+        let [list, name, kind] =
+            ["list", "name", "skipped"].map(|it| first[it].as_str().unwrap_or_default());
+        return Err(ApiError::bad_request(format!(
+            "{list}, '{name}': {kind} is not supported: to import the rest, add ?{SKIP_FLAG}=true \
+             to the URL"
+        )));
+    }
+    let body = &body;
     for (list, _) in &lists {
         for item in fields::list(body, list)? {
             check(list, item).map_err(|failure| with_item_context(list, item, failure))?;
@@ -46,7 +61,41 @@ pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Val
             .await?;
         }
     }
-    Ok(ApiResponse::NoContent)
+    Ok(if may_skip {
+        ApiResponse::Json(json!({ "skipped": skipped }))
+    } else {
+        ApiResponse::NoContent
+    })
+}
+
+/// Returns the definitions without shovels and federation, and a description of each removed item.
+/// A policy keeps its other keys, and so still overrides the policies of lower priority.
+fn without_links(body: &Value) -> (Value, Vec<Value>) {
+    let (mut body, mut skipped) = (body.clone(), Vec::new());
+    // Only the name is reported, because the URIs of a shovel or upstream contain passwords.
+    let mut skip = |list: &str, item: &Value, kind: &str| {
+        let (vhost, name) = (&item["vhost"], &item["name"]);
+        skipped.push(json!({ "list": list, "vhost": vhost, "name": name, "skipped": kind }));
+    };
+    if let Some(parameters) = body.get_mut("parameters").and_then(Value::as_array_mut) {
+        parameters.retain(|item| {
+            let kind = LINK_KINDS.into_iter().find(|kind| item["component"] == *kind);
+            kind.inspect(|kind| skip("parameters", item, kind)).is_none()
+        });
+    }
+    if let Some(policies) = body.get_mut("policies").and_then(Value::as_array_mut) {
+        policies.retain_mut(|item| {
+            let Some(keys) = item.get_mut("definition").and_then(Value::as_object_mut) else {
+                return true;
+            };
+            let removed =
+                Vec::from_iter(LINK_KINDS.into_iter().filter(|it| keys.remove(*it).is_some()));
+            let is_left = removed.is_empty() || !keys.is_empty();
+            removed.into_iter().for_each(|kind| skip("policies", item, kind));
+            is_left
+        });
+    }
+    (body, skipped)
 }
 
 /// Rejects RabbitMQ features that this cluster does not support. Runs before anything is changed.

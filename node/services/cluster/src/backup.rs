@@ -7,6 +7,7 @@
 //! * `parts`: reads a copy, and skips the ranges that an earlier backup has
 //! * `record`: stores the time of the last complete backup
 //! * `restore`: writes rows into the shards of a new cluster
+//! * `standby`: moves an unfinished restore on to newer backups
 
 mod begin;
 mod copies;
@@ -14,13 +15,14 @@ mod parts;
 mod read;
 mod record;
 mod restore;
+mod standby;
 
 use std::sync::Arc;
 
 pub use kontiki_proto::node::KnownRange;
 pub use kontiki_proto::node::snapshot_part::Row;
 use kontiki_shards::Node;
-pub use kontiki_state::restore::{BackupId, RestoreStatus};
+pub use kontiki_state::restore::{BackupId, Progress, RestoreStatus, Standby};
 
 pub use self::begin::BackupInfo;
 use self::copies::Copies;

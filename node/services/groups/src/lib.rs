@@ -22,6 +22,7 @@
 pub mod admin;
 mod assignments;
 pub mod coordinator;
+mod copy;
 mod error;
 mod heartbeat;
 mod lags;

@@ -2,6 +2,7 @@
 //!
 //! * [`produce`], [`fetch`], [`offsets`], [`records`]: the data path
 //! * [`subscriptions`]: filtered records of all topics that match a pattern
+//! * [`mirror`]: appends the batches of a Kafka topic at their own offsets
 //! * [`browse`]: bounded scans of a topic, for operators
 //! * `producers`: ids for idempotent producers; `producer_state`: their state in a partition
 //! * `isolation`: hides open and aborted transactions from readers
@@ -19,6 +20,7 @@ mod compaction;
 pub mod fetch;
 mod isolation;
 mod metrics;
+pub mod mirror;
 mod moves;
 pub mod offsets;
 pub mod produce;

@@ -6,7 +6,7 @@ use kontiki_state::catalog::{
 };
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::rejection::TopicNameFault;
-use kontiki_state::settings::{KafkaConfigs, Overrides, Settings};
+use kontiki_state::settings::{KafkaConfigs, MirrorOf, Overrides, Settings};
 use kontiki_state::{Rejection, partition};
 use kontiki_storage::id::{ShardId, TopicId};
 use tokio::time::Instant;
@@ -78,7 +78,7 @@ impl Topics {
         let has_settings = !create.settings.is_empty() || has_configs;
         let may_delay = has_settings && create.queue.is_none() && !create.validate_only;
         let topic = create.topic.clone();
-        let created = self.create(create, kafka_configs, Locator::Balanced).await;
+        let created = self.create(create, kafka_configs, None, Locator::Balanced).await;
         if may_delay && created.as_ref().is_err_and(|error| error.kind == Kind::Invalid) {
             self.delay_auto_creation(&topic).await?;
         }
@@ -94,7 +94,7 @@ impl Topics {
         create: NewTopic,
         locator: Locator,
     ) -> Result<(u64, u32), Error> {
-        Box::pin(self.create(create, None, locator)).await
+        Box::pin(self.create(create, None, None, locator)).await
     }
 
     /// Returns the command that creates a topic on the shards that `locator` prefers.
@@ -151,10 +151,11 @@ impl Topics {
         Ok(())
     }
 
-    async fn create(
+    pub(crate) async fn create(
         &self,
         create: NewTopic,
         kafka_configs: Option<KafkaConfigs>,
+        mirror: Option<MirrorOf>,
         locator: Locator,
     ) -> Result<(u64, u32), Error> {
         let node = &self.node;
@@ -167,7 +168,7 @@ impl Topics {
         let partitions = create.partitions.max(1);
         let deadline = node.default_deadline();
         let request = RequestId(node.random());
-        let overrides = self.initial_overrides(&create, kafka_configs)?;
+        let overrides = Overrides { mirror, ..self.initial_overrides(&create, kafka_configs)? };
         self.require_level(&overrides, deadline).await?;
         let command = CreateTopic {
             name: create.topic.clone(),

@@ -28,6 +28,7 @@ mod entity;
 mod error_classes;
 mod list;
 pub mod metadata;
+pub mod mirrors;
 pub mod moves;
 pub mod queue_settings;
 mod reconcile;

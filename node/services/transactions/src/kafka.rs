@@ -342,6 +342,11 @@ impl Transactions {
             let refusal = Error::from(Rejection::IsAnEventStore(StoreOperation::Produce));
             return Err(refusal.about(format_args!("{topic}/{partition}")));
         }
+        if catalog.settings_of(at.topic).is_mirror {
+            return Err(
+                Error::from(Rejection::IsAMirror).about(format_args!("{topic}/{partition}"))
+            );
+        }
         Ok(at)
     }
 

@@ -241,6 +241,10 @@ impl Code {
     pub const SHARDS_STARTING: Self = Self(1332);
     /// The partition is moving to another shard.
     pub const PARTITION_MOVED: Self = Self(113);
+    /// The topic is a mirror, which only its link can change.
+    pub const IS_A_MIRROR: Self = Self(115);
+    /// The topic is not, or no longer, a mirror of the source.
+    pub const NOT_A_MIRROR: Self = Self(116);
     /// A move of a partition cannot begin or continue.
     pub const MOVE_CONFLICT: Self = Self(245);
     /// An internal error, which indicates a bug.

@@ -66,6 +66,7 @@ fn kind(rejection: &Rejection) -> Kind {
         | Rejection::NotAQueue(_)
         | Rejection::IsAQueue(_)
         | Rejection::IsAnEventStore(_)
+        | Rejection::IsAMirror
         | Rejection::TopicNotAQueue(_)
         | Rejection::TopicPartitionsLimit { .. }
         | Rejection::PartitionCountDecrease { .. } => Kind::Invalid,
@@ -97,6 +98,7 @@ fn kind(rejection: &Rejection) -> Kind {
         | Rejection::RedriveUnfinished(_)
         | Rejection::NotRestorable(_)
         | Rejection::MoveConflict(_)
+        | Rejection::NotAMirror
         | Rejection::ShardNotInitialized { .. } => Kind::Conflict,
         Rejection::NodesLimit { .. }
         | Rejection::QueueFull(_)

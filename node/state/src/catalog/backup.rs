@@ -1,10 +1,11 @@
-//! Prepares users, roles and rules for a backup. Secrets never leave the cluster.
+//! Prepares users, roles and rules for a backup. Secrets leave the cluster only for a standby.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::{self, Space};
 
+use super::Catalog;
 use super::access::User;
 use super::rows::VERSION;
 use crate::codec;
@@ -37,6 +38,20 @@ pub fn remove_secrets(stripped: &[u8], value: &mut Bytes) -> Result<(), Error> {
         *value = codec::encode(VERSION, &without_secrets(user));
     }
     Ok(())
+}
+
+/// Whether a catalog row is that of a user with a password or an access key.
+#[must_use]
+pub fn has_secrets(stripped: &[u8], value: &Bytes) -> bool {
+    let mut removed = value.clone();
+    remove_secrets(stripped, &mut removed).is_ok() && removed != value
+}
+
+impl Catalog {
+    /// Whether any user has a password or an access key.
+    pub fn has_secrets(&self) -> bool {
+        self.access().users.values().any(|user| user.password.is_some() || !user.keys.is_empty())
+    }
 }
 
 pub(super) fn without_secrets(user: User) -> User {

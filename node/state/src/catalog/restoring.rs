@@ -18,7 +18,7 @@ use super::state::Counters;
 use super::{Catalog, Cluster, Parameter, ParameterKey, Subscription, Topic, schemas};
 use crate::codec;
 use crate::rejection::Rejection;
-use crate::restore::{Progress, RestoredRow, invalid_row};
+use crate::restore::{Progress, RestoredRow, Standby, invalid_row};
 
 /// Codec version of the rows that hold the parts of a backup received so far.
 pub(super) const VERSION: u8 = 1;
@@ -58,6 +58,12 @@ impl Catalog {
     /// Whether a restore is in progress.
     pub fn is_restoring(&self) -> bool {
         self.restoring.as_ref().is_some_and(|restoring| !restoring.progress.done.finished)
+    }
+
+    /// Returns the progress of a cluster that is a standby, or was one before its promotion.
+    pub fn standby(&self) -> Option<(&Progress, &Standby)> {
+        let progress = &self.restoring.as_ref()?.progress;
+        Some((progress, progress.standby.as_ref()?))
     }
 }
 

@@ -33,6 +33,7 @@ pub fn apply(
         return Ok(Err(rejection));
     }
     let current = summary(view, batch, space, group)?;
+    let expected = expected.unwrap_or(current.version.max(1));
     if current.version != expected {
         return Ok(Ok(Reply::VersionConflict { version: current.version }));
     }
@@ -53,10 +54,16 @@ pub fn apply(
                     metadata: metadata.clone(),
                     committed_ms: stamp.time_ms,
                     is_checkpoint: false,
+                    copied_ms: None,
                 };
                 let row_key = keys.committed(at.topic, at.partition);
                 batch.put(Family::State, row_key, committed.encode());
             }
+            expected
+        }
+        Command::Copy { copied_ms, offsets, .. } => {
+            let times = (*copied_ms, stamp.time_ms);
+            copy_offsets(view, batch, (space, group), times, offsets)?;
             expected
         }
         Command::DeleteOffsets { partitions, .. } => {
@@ -79,6 +86,34 @@ pub fn apply(
         }
     };
     Ok(Ok(Reply::Done { version }))
+}
+
+fn copy_offsets(
+    view: &dyn View,
+    batch: &mut WriteBatch,
+    (space, group): (Space, &str),
+    (copied_ms, now_ms): (i64, i64),
+    offsets: &[PartitionCommit],
+) -> Result<(), Error> {
+    let (keys, mut changed) = (keys::OffsetKeys::new(space, group), Vec::new());
+    for PartitionCommit { topic_partition: at, offset, metadata, .. } in offsets {
+        let row_key = keys.committed(at.topic, at.partition);
+        let stored = overlay::get(view, batch, &row_key)?;
+        let stored = stored.map(|row| CommittedOffset::decode(space.shard, &row)).transpose()?;
+        if stored.is_none_or(|it| it.copied_ms.is_some_and(|earlier| earlier <= copied_ms)) {
+            let committed = CommittedOffset {
+                offset: *offset,
+                metadata: metadata.clone(),
+                committed_ms: now_ms,
+                copied_ms: Some(copied_ms),
+                ..CommittedOffset::default()
+            };
+            changed.push((row_key, committed.encode()));
+        }
+    }
+    // Written last, because each read takes time linear in the size of the batch.
+    changed.into_iter().for_each(|(row_key, row)| batch.put(Family::State, row_key, row));
+    Ok(())
 }
 
 /// Returns a group's summary; its version is 0 if the group does not exist.
@@ -136,7 +171,7 @@ fn delete_offsets(view: &dyn View, batch: &mut WriteBatch, range: KeyRange) -> R
 
 fn validate(group: &str, command: &Command) -> Result<(), Rejection> {
     let offsets = match command {
-        Command::Commit { offsets, .. } => offsets.len(),
+        Command::Commit { offsets, .. } | Command::Copy { offsets, .. } => offsets.len(),
         Command::DeleteOffsets { partitions, .. } => partitions.len(),
         Command::Save(_) | Command::Delete { .. } | Command::Expire { .. } => 0,
     };

@@ -64,17 +64,33 @@ pub enum Command {
         #[n(2)]
         used_ms: i64,
     },
+    /// Stores offsets that were read from the source of a mirror, except where the group has
+    /// committed one itself or has a newer copy. The group must exist, in any version. Needs the
+    /// feature level [`MIRRORS`](crate::level::FeatureLevel::MIRRORS).
+    #[n(5)]
+    Copy {
+        /// The group's name.
+        #[n(0)]
+        group: String,
+        /// A time before the offsets were read, in milliseconds since 1970.
+        #[n(1)]
+        copied_ms: i64,
+        /// At most [`OFFSETS_MAX`] offsets. Their leader epochs are ignored.
+        #[n(2)]
+        offsets: Vec<PartitionCommit>,
+    },
 }
 
 impl Command {
-    /// Returns the group's name and the version that the command expects.
-    pub(super) fn group_and_version(&self) -> (&str, u64) {
+    /// Returns the group's name and the version that the command expects, if it expects one.
+    pub(super) fn group_and_version(&self) -> (&str, Option<u64>) {
         match self {
             Self::Save(SaveGroup { group, version, .. })
             | Self::Commit { group, version, .. }
             | Self::DeleteOffsets { group, version, .. }
             | Self::Delete { group, version }
-            | Self::Expire { group, version, .. } => (group, *version),
+            | Self::Expire { group, version, .. } => (group, Some(*version)),
+            Self::Copy { group, .. } => (group, None),
         }
     }
 }

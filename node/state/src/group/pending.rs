@@ -198,9 +198,14 @@ pub fn finish_offsets(
         if offset == PartitionCommit::NONE {
             context.batch.delete(Family::State, row_key);
         } else {
-            let committed_ms = context.stamp.time_ms;
-            let committed =
-                CommittedOffset { offset, leader_epoch, metadata, committed_ms, is_checkpoint };
+            let committed = CommittedOffset {
+                offset,
+                leader_epoch,
+                metadata,
+                committed_ms: context.stamp.time_ms,
+                is_checkpoint,
+                copied_ms: None,
+            };
             context.batch.put(Family::State, row_key, committed.encode());
         }
     }

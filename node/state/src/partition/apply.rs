@@ -9,6 +9,7 @@ mod delete;
 mod erase;
 mod expire;
 mod feature_level;
+mod mirror;
 mod moves;
 mod position;
 mod settings;
@@ -131,6 +132,7 @@ impl Partitions {
                 Ok(skip::apply(self, queues, context, partition, base_offset, record_count)?)
             }
             Command::EraseRecords(command) => Ok(erase::apply(self, queues, context, command)?),
+            Command::AppendMirrored(command) => mirror::apply(self, context, command),
             Command::CleanEvents(command) => events::clean(self, context, command),
             Command::AppendEvents(command) => {
                 let valid = events::check(self, &mut context, command)?;

@@ -13,6 +13,7 @@ use crate::level::FeatureLevel;
 use crate::partition::compaction::BatchChange;
 use crate::partition::events::{AppendEvents, CleanEvents};
 use crate::partition::lookups::IndexLookups;
+use crate::partition::mirror::AppendMirrored;
 use crate::partition::moves::Step;
 use crate::queue_settings::QueueSettings;
 use crate::settings::Settings;
@@ -278,6 +279,9 @@ pub enum Command {
         #[n(3)]
         moves: u64,
     },
+    /// Appends to a mirror. Requires the feature level [`MIRRORS`](FeatureLevel::MIRRORS).
+    #[n(24)]
+    AppendMirrored(#[n(0)] AppendMirrored),
 }
 
 /// The arguments of [`Command::EraseRecords`].

@@ -4,6 +4,7 @@ use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
 
 use crate::level::FeatureLevel;
+use crate::partition::mirror::MirrorReply;
 use crate::settings::TimestampType;
 
 /// The reply to a partition command.
@@ -85,6 +86,9 @@ pub enum Reply {
         #[n(0)]
         index: u64,
     },
+    /// The reply to `AppendMirrored`, whether or not it took effect.
+    #[n(12)]
+    Mirrored(#[n(0)] MirrorReply),
 }
 
 /// The offset and time at which a batch was appended.

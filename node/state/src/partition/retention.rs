@@ -33,7 +33,8 @@ pub(super) fn is_expired(state: &PartitionState, oldest: &Batch, now_ms: i64) ->
         return true;
     }
     let settings = &state.settings;
-    if !settings.cleanup_policy.deletes() {
+    // Kafka expires whole segments, so its consumers can read records that are beyond retention.
+    if settings.is_mirror || !settings.cleanup_policy.deletes() {
         return false;
     }
     let newest = if row.max_timestamp >= 0 { row.max_timestamp } else { row.append_time };

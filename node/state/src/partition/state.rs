@@ -8,6 +8,7 @@ use minicbor::{Decode, Encode};
 use crate::codec;
 use crate::partition::compaction::CompactionState;
 use crate::partition::kind::PartitionKind;
+use crate::partition::mirror::MirrorProgress;
 use crate::partition::moves::MoveState;
 use crate::partition::transaction::TransactionState;
 use crate::rejection::Rejection;
@@ -156,6 +157,9 @@ pub struct PartitionState {
     /// The state of moves between shards; `None` if the partition never had one.
     #[n(17)]
     pub moves: Option<Box<MoveState>>,
+    /// The progress of a mirror; `None` if it has copied nothing.
+    #[n(18)]
+    pub mirror: Option<MirrorProgress>,
 }
 
 impl PartitionState {
@@ -180,6 +184,7 @@ impl PartitionState {
             event_token: None,
             lookups,
             moves: None,
+            mirror: None,
         }
     }
 

@@ -27,6 +27,8 @@ impl Rejection {
             Self::IsAnEventStore(_) => 112,
             Self::PartitionMoved { .. } => 113,
             Self::MoveNotReady(_) => 114,
+            Self::IsAMirror => 115,
+            Self::NotAMirror => 116,
             Self::NotAQueue(_) => 150,
             Self::IsAQueue(_) => 151,
             Self::QueueFull(_) => 152,

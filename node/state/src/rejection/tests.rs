@@ -17,6 +17,8 @@ fn samples() -> Vec<(u16, Rejection)> {
         (112, Rejection::IsAnEventStore(StoreOperation::Produce)),
         (113, Rejection::PartitionMoved { partition }),
         (114, Rejection::MoveNotReady(ShardId(2))),
+        (115, Rejection::IsAMirror),
+        (116, Rejection::NotAMirror),
         (200, Rejection::NotBootstrapped),
         (
             203,

@@ -253,6 +253,14 @@ pub enum Rejection {
     #[error("shard {0} is not ready for the move: its clock or state lags; retry")]
     #[n(114)]
     MoveNotReady(#[cbor(n(0), with = "crate::codec::id")] ShardId),
+    /// The topic is a mirror. Services report the same condition, so it has their code.
+    #[error("the topic is a mirror, which only its link can change: run `kontiki link promote`")]
+    #[n(115)]
+    IsAMirror,
+    /// The topic is not, or no longer, a mirror of this source.
+    #[error("the topic is not a mirror of this source: it was promoted, or has another origin")]
+    #[n(116)]
+    NotAMirror,
 
     /// The partition is a log, not a queue.
     #[error(fmt = partition::not_a_queue)]

@@ -73,6 +73,7 @@ fn of_partition(command: &partition::Command) -> Option<PartitionId> {
         Command::IndexLookups(command) => Some(command.partition),
         Command::CleanEvents(command) => Some(command.partition),
         Command::EraseRecords(command) => Some(command.partition),
+        Command::AppendMirrored(command) => Some(command.partition),
         Command::Append(_)
         | Command::AppendAt { .. }
         | Command::AppendResuming { .. }

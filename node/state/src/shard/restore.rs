@@ -11,7 +11,7 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-use super::{ShardMachine, era};
+use super::{ShardMachine, era, replace};
 use crate::apply::Context;
 use crate::effect::Effect;
 use crate::group::{self, CommittedOffset};
@@ -23,7 +23,7 @@ use crate::restore::{Progress, RestoreCommand, RestoreStatus, RestoredRow, Step,
 use crate::{catalog, transaction};
 
 /// The state of a data shard that is being restored from a backup.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardRestore {
     pub(super) space: Space,
     progress: Progress,
@@ -66,9 +66,9 @@ pub(super) fn apply(
             let space = partitions.space();
             (space, progress(&MergedView::new(view, batch), space)?)
         }
-        ShardMachine::Restoring(restoring) => (restoring.space, Some(restoring.progress)),
+        ShardMachine::Restoring(restoring) => (restoring.space, Some(restoring.progress.clone())),
     };
-    let (step, mut progress) = match Progress::step(current, command) {
+    let (step, mut progress) = match Progress::step(current.as_ref(), command) {
         Ok(next) => next,
         Err(rejection) => return Ok(Err(rejection)),
     };
@@ -83,15 +83,23 @@ pub(super) fn apply(
             // Clear the shard's feature level: the backup brings its own, or else level 1 applies.
             batch.delete(Family::State, key::level(space));
             transaction::restore::begin(view, batch, space)?;
-            *machine = ShardMachine::Restoring(ShardRestore { space, progress });
         }
+        (Step::Advance, _) => {}
         (Step::StorePart, RestoreCommand::Part { rows, .. }) => {
             match convert_rows(space, rows, payloads) {
                 Err(rejection) => return Ok(Err(rejection)),
-                Ok(converted) => {
+                Ok(converted) => converted.into_iter().for_each(|row| row.put(batch)),
+            }
+        }
+        (Step::StorePart, RestoreCommand::Replace { number, after, last, rows, .. }) => {
+            let checked = replace::range(space, after, last, rows)
+                .and_then(|range| Ok((range, convert_rows(space, rows, payloads)?)));
+            match checked {
+                Err(rejection) => return Ok(Err(rejection)),
+                Ok((range, converted)) if replace::clear(view, batch, space, &range)? => {
                     converted.into_iter().for_each(|row| row.put(batch));
-                    *machine = ShardMachine::Restoring(ShardRestore { space, progress });
                 }
+                Ok(_) => progress.done.parts = *number,
             }
         }
         (Step::Finish, _) => {
@@ -105,10 +113,16 @@ pub(super) fn apply(
             *machine = ShardMachine::Partitions(partitions, queues);
             effects.push(Effect::Restored);
         }
-        (Step::AlreadyApplied | Step::StorePart, _) => return Ok(Ok(progress.done)),
+        (Step::AlreadyApplied | Step::StorePart | Step::Complete, _) => {
+            return Ok(Ok(progress.done));
+        }
     }
     batch.put(Family::State, key::restore(space), progress.encode());
-    Ok(Ok(progress.done))
+    let done = progress.done;
+    if !done.finished {
+        *machine = ShardMachine::Restoring(ShardRestore { space, progress });
+    }
+    Ok(Ok(done))
 }
 
 /// A row of a backup, converted for storage in this shard.

@@ -77,6 +77,26 @@ fn commands_with_a_stale_version_change_nothing() {
 }
 
 #[test]
+fn a_copy_replaces_neither_a_commit_nor_a_newer_copy() {
+    let mut shard = Shard::new(1);
+    shard.apply(save(0, 1, 0), &[]).expect("the group is new");
+    let copy = |copied_ms, offset| {
+        let Command::Commit { group, offsets, .. } = commit(1, offset) else { unreachable!() };
+        Command::Copy { group, copied_ms, offsets }
+    };
+    for (command, expected) in [
+        (copy(50, 10), 10),
+        (copy(40, 20), 10),
+        (copy(60, 5), 5),
+        (commit(1, 7), 7),
+        (copy(i64::MAX, 30), 7),
+    ] {
+        assert_eq!(shard.apply(command, &[]), ok(Reply::Done { version: 1 }));
+        assert_eq!(committed(&mut shard), Some(expected));
+    }
+}
+
+#[test]
 fn a_deleted_group_leaves_no_rows() {
     let mut shard = Shard::new(1);
     let before = shard.hash();
@@ -90,6 +110,7 @@ fn a_deleted_group_leaves_no_rows() {
         metadata: "so far".to_owned(),
         committed_ms: 1_000,
         is_checkpoint: false,
+        copied_ms: None,
     };
     assert_eq!(all(&shard), [(PARTITION, expected)]);
     let delete_offsets = Command::DeleteOffsets {

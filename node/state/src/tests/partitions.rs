@@ -7,6 +7,7 @@ mod compaction_model;
 mod events;
 mod events_cleanup;
 mod lookups;
+mod mirrors;
 mod reads;
 mod staging;
 mod transactions;

@@ -1,5 +1,7 @@
 //! Tests of restoring a shard's rows from a backup into another cluster.
 
+mod standby;
+
 use bytes::Bytes;
 use kontiki_storage::id::{
     Offset, PartitionId, ProducerId, SegmentId, ShardId, SubscriptionId, TopicId,

@@ -12,6 +12,7 @@ mod dynamic;
 pub(super) mod entry;
 pub(super) mod incremental_alter;
 pub(super) mod list;
+pub(super) mod mirror;
 mod node;
 mod table;
 

@@ -51,6 +51,25 @@ async fn definitions_with_unsupported_items_change_nothing() {
 }
 
 #[tokio::test]
+async fn shovels_and_federation_can_be_skipped_and_are_listed() {
+    let node = node().await;
+    let policy = |name, definition| json!({ "vhost": "/", "name": name, "pattern": "", "definition": definition });
+    let body = json!({
+        "parameters": [{ "vhost": "/", "component": "shovel", "name": "s", "value": "password" }],
+        "policies": [
+            policy("both", json!({ "federation-upstream": "u", "max-length": 5 })),
+            policy("only", json!({ "federation-upstream-set": "all" })),
+        ],
+        "queues": [{ "vhost": "/", "name": "jobs", "durable": true }],
+    });
+    let (status, response) = node.call(ROOT, "POST definitions?skip_links=true", body).await;
+    let names = response["skipped"].as_array().unwrap().iter().map(|it| it["name"].clone());
+    assert_eq!((status, Value::from_iter(names)), (200, json!(["s", "both", "only"])));
+    assert!(!response.to_string().contains("password"), "{response}");
+    assert_eq!(node.setting("jobs", "length_max").await, "5");
+}
+
+#[tokio::test]
 async fn an_export_of_rabbitmqctl_is_imported_from_a_form() {
     let node = node().await;
     let headers = format!(

@@ -46,6 +46,8 @@ pub(super) struct PartSender {
     pub(super) node: Arc<Node>,
     pub(super) shard: ShardId,
     pub(super) copy: ShardCopy,
+    /// Whether the catalog's rows keep their secrets.
+    pub(super) secrets: bool,
     pub(super) parts: mpsc::Sender<Result<BackupPart, Error>>,
 }
 
@@ -105,12 +107,13 @@ impl PartSender {
     async fn send_rows(&self, range: KeyRange) -> Result<Option<()>, Error> {
         let is_catalog = self.shard == ShardId::CATALOG;
         let has_digest = !is_catalog && self.node.supports(FeatureLevel::INCREMENTAL_BACKUPS);
+        let removes_secrets = is_catalog && !self.secrets;
         let (mut reader, mut repaired) = (self.copy.rows(range), None);
         loop {
             let copy = has_digest.then(|| self.copy.clone());
             let read = read_blocking(move || {
                 let part = reader.next_part().and_then(|mut rows| {
-                    if is_catalog {
+                    if removes_secrets {
                         rows.iter_mut()
                             .try_for_each(|row| remove_secrets(&row.key, &mut row.value))?;
                     }

@@ -8,6 +8,7 @@ use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{CopyPart, Failure, KnownRange, ReadCopyRequest};
 use kontiki_raft::PeerChannel;
 use kontiki_shards::Error;
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::mpsc;
@@ -46,6 +47,7 @@ impl Backups {
 
     /// Streams the backup snapshot of `shard` on `node`, starting after the key `after`, or at the
     /// beginning if that is empty. With `known` ranges, streams only the changes in them.
+    /// With `secrets`, the catalog's rows keep the users' password hashes and access keys.
     ///
     /// # Errors
     /// The ranges are invalid, or the node has no such copy or is unreachable.
@@ -55,14 +57,19 @@ impl Backups {
         (shard, node): (ShardId, NodeId),
         after: Bytes,
         known: Vec<KnownRange>,
+        secrets: bool,
     ) -> Result<BackupPartStream, Error> {
         parts::validate(shard, &after, &known)?;
+        if secrets {
+            // An older node would remove them.
+            self.node.require_level(FeatureLevel::STANDBY, "a backup with secrets")?;
+        }
         if node == self.node.id {
-            return self.read_local(backup, shard, after, known);
+            return self.read_local(backup, shard, after, known, secrets);
         }
         let mut peer = self.peer(node)?;
-        let request =
-            ReadCopyRequest { backup: backup.0.to_vec().into(), shard: shard.0, after, known };
+        let backup = backup.0.to_vec().into();
+        let request = ReadCopyRequest { backup, shard: shard.0, after, known, secrets };
         let response =
             peer.read_copy(request).await.map_err(|status| status_error(node, &status))?;
         let mut stream = response.into_inner();
@@ -92,10 +99,12 @@ impl Backups {
         shard: ShardId,
         after: Bytes,
         known: Vec<KnownRange>,
+        secrets: bool,
     ) -> Result<BackupPartStream, Error> {
         let copy = self.copies.get(backup, shard)?;
         let (sender, parts) = mpsc::channel(READ_AHEAD);
-        let sender = PartSender { node: Arc::clone(&self.node), shard, copy, parts: sender };
+        let sender =
+            PartSender { node: Arc::clone(&self.node), shard, copy, secrets, parts: sender };
         tokio::spawn(sender.run(after, known));
         Ok(parts)
     }
@@ -105,9 +114,9 @@ impl Backups {
     /// # Errors
     /// This node has no such copy.
     pub fn handle_read(&self, request: ReadCopyRequest) -> Result<BackupPartStream, Error> {
-        let ReadCopyRequest { backup, shard, after, known } = request;
+        let ReadCopyRequest { backup, shard, after, known, secrets } = request;
         parts::validate(ShardId(shard), &after, &known)?;
-        self.read_local(backup_id(&backup)?, ShardId(shard), after, known)
+        self.read_local(backup_id(&backup)?, ShardId(shard), after, known, secrets)
     }
 }
 

@@ -10,11 +10,12 @@ use futures_util::future::try_join_all;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::Rejection;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{
-    BackupId, NewEra, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow,
+    BackupId, NewEra, Progress, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow,
 };
 use kontiki_storage::id::ShardId;
 
@@ -46,6 +47,11 @@ impl Backups {
         let cluster = cluster.ok_or_else(Error::not_ready)?;
         let conflict = |detail: String| Err(Error::new(Kind::Conflict, Code(291), detail));
         let BackupContents { backup, shard_count, feature_level } = contents;
+        if self.node.catalog.read(|catalog| catalog.standby().is_some()) {
+            return conflict(
+                "this cluster is, or was, a standby: restore into a new one".to_owned(),
+            );
+        }
         if cluster.shard_count != shard_count {
             let alternative = if cluster.shard_count < shard_count {
                 format!(", or run `kontiki cluster add-shards --total {shard_count}`")
@@ -92,22 +98,7 @@ impl Backups {
         rows: Vec<Row>,
         crc: u32,
     ) -> Result<RestoreStatus, Error> {
-        let computed = checksum(&rows);
-        if computed != crc {
-            let value = format!("{crc:#010x}");
-            return Err(Error::invalid(
-                "crc",
-                value,
-                &format!("{computed:#010x} (the checksum of the received rows)"),
-            ));
-        }
-        let payloads: Vec<Bytes> = rows.iter().filter_map(|row| row.payload.clone()).collect();
-        let row = |row: Row| RestoredRow {
-            key: row.key.to_vec(),
-            value: row.value.to_vec(),
-            payload: row.payload.is_some(),
-        };
-        let rows = rows.into_iter().map(row).collect();
+        let (rows, payloads) = checked_rows(rows, crc)?;
         let command = RestoreCommand::Part { backup, number, rows };
         let deadline = self.node.default_deadline();
         self.node.call_restore(shard, command, payloads, deadline).await
@@ -122,30 +113,7 @@ impl Backups {
         backup: BackupId,
         parts: BTreeMap<ShardId, u64>,
     ) -> Result<(), Error> {
-        let checks = parts.iter().map(|(shard, parts)| async move {
-            let done = self.propose_restore(*shard, RestoreCommand::Begin { backup }).await?;
-            if done.parts == *parts {
-                return Ok(());
-            }
-            let field = format!("part count of shard {shard}");
-            Err(Error::invalid(
-                &field,
-                parts,
-                &format!("{} (the number of parts received)", done.parts),
-            ))
-        });
-        try_join_all(checks).await?;
-        self.node.catalog_barrier(self.node.default_deadline()).await?;
-        let is_complete = self.node.catalog.read(|catalog| {
-            catalog.placements().all(|placement| parts.contains_key(&placement.shard))
-        });
-        let Some(&catalog_parts) = parts.get(&ShardId::CATALOG).filter(|_| is_complete) else {
-            return Err(Error::invalid(
-                "the shard list",
-                "incomplete",
-                "all shards, including the catalog",
-            ));
-        };
+        let catalog_parts = self.check_parts(backup, &parts).await?;
         let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
         let mut era = None;
         if self.node.supports(FeatureLevel::RESTORE_ERAS) && !mutant::is(Mutant::RestoreReusesIds) {
@@ -187,11 +155,59 @@ impl Backups {
         Ok(())
     }
 
+    /// Checks that every shard has this number of parts. Returns that of the catalog.
+    pub(super) async fn check_parts(
+        &self,
+        backup: BackupId,
+        parts: &BTreeMap<ShardId, u64>,
+    ) -> Result<u64, Error> {
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        // `Begin` would start an ordinary restore on a shard that a standby has just added.
+        let query = &match self.node.catalog.read(|it| it.standby().map(|(it, _)| it.clone())) {
+            Some(Progress { backup: current, standby: Some(standby), .. }) if current == backup => {
+                if let Some(added) = parts.keys().find(|shard| shard.0 > standby.shard_count) {
+                    return Err(Error::invalid("the shard", added, "a shard of the backup"));
+                }
+                RestoreCommand::Follow { backup, standby }
+            }
+            Some(Progress { backup: current, .. }) => {
+                let detail = format!("this standby is at backup {current}, not {backup}");
+                return Err(Rejection::NotRestorable(detail).into());
+            }
+            None => RestoreCommand::Begin { backup },
+        };
+        let checks = parts.iter().map(|(shard, parts)| async move {
+            let done = self.propose_restore(*shard, query.clone()).await?;
+            if done.parts == *parts {
+                return Ok(());
+            }
+            let field = format!("part count of shard {shard}");
+            Err(Error::invalid(
+                &field,
+                parts,
+                &format!("{} (the number of parts received)", done.parts),
+            ))
+        });
+        try_join_all(checks).await?;
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let is_complete = self.node.catalog.read(|catalog| {
+            catalog.placements().all(|placement| parts.contains_key(&placement.shard))
+        });
+        let Some(&catalog_parts) = parts.get(&ShardId::CATALOG).filter(|_| is_complete) else {
+            return Err(Error::invalid(
+                "the shard list",
+                "incomplete",
+                "all shards, including the catalog",
+            ));
+        };
+        Ok(catalog_parts)
+    }
+
     async fn queue_ends(&self, shard: ShardId, backup: BackupId) -> Result<QueueEnds, Error> {
         self.node.call_queue_ends(shard, backup, self.node.default_deadline()).await
     }
 
-    async fn propose_restore(
+    pub(super) async fn propose_restore(
         &self,
         shard: ShardId,
         command: RestoreCommand,
@@ -199,4 +215,27 @@ impl Backups {
         let deadline = self.node.default_deadline();
         self.node.call_restore(shard, command, Vec::new(), deadline).await
     }
+}
+
+/// Verifies the checksum of a part. Returns its rows and their payloads.
+pub(super) fn checked_rows(
+    rows: Vec<Row>,
+    crc: u32,
+) -> Result<(Vec<RestoredRow>, Vec<Bytes>), Error> {
+    let computed = checksum(&rows);
+    if computed != crc {
+        let value = format!("{crc:#010x}");
+        return Err(Error::invalid(
+            "crc",
+            value,
+            &format!("{computed:#010x} (the checksum of the received rows)"),
+        ));
+    }
+    let payloads: Vec<Bytes> = rows.iter().filter_map(|row| row.payload.clone()).collect();
+    let row = |row: Row| RestoredRow {
+        key: row.key.to_vec(),
+        value: row.value.to_vec(),
+        payload: row.payload.is_some(),
+    };
+    Ok((rows.into_iter().map(row).collect(), payloads))
 }

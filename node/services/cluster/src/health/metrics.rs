@@ -48,6 +48,32 @@ const SHARDS: [ShardGauge; 6] = [
     }),
 ];
 
+impl HealthMetrics {
+    /// The standby exports these itself, so that they outlive its link and its primary.
+    fn standby_gauges(&self) -> [(&'static str, &'static str, u64); 2] {
+        let node = &self.0.0.shards;
+        let standby = node.catalog.read(|catalog| {
+            let (_, standby) = catalog.standby().filter(|_| catalog.is_restoring())?;
+            Some((standby.complete_ms.unwrap_or(standby.time_ms), standby.behind_ms_max))
+        });
+        let (behind_ms, behind_ms_max) = standby.map_or((0, 0), |(time_ms, behind_ms_max)| {
+            (node.wall_ms().saturating_sub(time_ms).max(0).unsigned_abs(), behind_ms_max)
+        });
+        [
+            (
+                "standby_behind_seconds",
+                "Seconds of the primary's writes that a failover would lose; 0 if not a standby",
+                behind_ms / 1_000,
+            ),
+            (
+                "standby_behind_limit_seconds",
+                "The link's setting behind_max, in seconds; 0 if this cluster is not a standby",
+                behind_ms_max.div_ceil(1_000),
+            ),
+        ]
+    }
+}
+
 impl Collector for HealthMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let (description, is_ready) = (self.0.latest(), self.0.is_ready().is_ok());
@@ -93,6 +119,9 @@ impl Collector for HealthMetrics {
             "The setting cluster.backup_age_ms_max, in seconds; 0 if backups are not scheduled",
             self.0.0.options.backup_age_ms_max.div_ceil(1_000),
         )?;
+        for (name, help, value) in self.standby_gauges() {
+            gauge(name, help, value)?;
+        }
         let help = "Seconds for which a peer has been unreachable from this node; 0 if reachable";
         let name = "cluster_node_unreachable_seconds";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;

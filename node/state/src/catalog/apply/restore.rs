@@ -43,7 +43,10 @@ pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejectio
             | Command::SetFeedLabel { .. }
             | Command::Schemas(_)
     );
-    if creates && catalog.is_restoring() {
+    // A standby grows with its primary.
+    let is_needed = matches!(command, Command::AddShards { total, .. }
+        if catalog.standby().is_some_and(|(_, standby)| standby.shard_count == *total));
+    if creates && !is_needed && catalog.is_restoring() {
         return Err(Rejection::Restoring(ShardId::CATALOG));
     }
     Ok(())
@@ -55,26 +58,65 @@ pub(super) fn apply(
     batch: &mut WriteBatch,
 ) -> Result<RestoreStatus, Rejection> {
     catalog.require_cluster()?;
-    let previous = catalog.restoring.as_ref().map(|restoring| restoring.progress);
+    let previous = catalog.restoring.as_ref().map(|restoring| &restoring.progress);
     let (step, progress) = Progress::step(previous, command)?;
+    let (space, done) = (catalog.space, progress.done);
+    check_standby(catalog, step, &progress)?;
     match step {
-        Step::AlreadyApplied => return Ok(progress.done),
+        Step::AlreadyApplied => return Ok(done),
         Step::Begin => check_unused(catalog).and_then(|()| check_started(catalog))?,
-        Step::StorePart => {}
+        Step::StorePart | Step::Complete => {}
+        Step::Advance => discard_parts(catalog, batch),
         Step::Finish => finish(catalog, command.new_era(), batch)?,
     }
-    let space = catalog.space;
-    let restoring = catalog
-        .restoring
-        .get_or_insert_with(|| Box::new(RestoreState { progress, parts: Vec::new() }));
-    restoring.progress = progress;
-    if let (Step::StorePart, RestoreCommand::Part { number, rows, .. }) = (step, command) {
-        let row = codec::encode(VERSION, rows);
-        batch.put(Family::State, key::restored(space, *number), row);
-        restoring.parts.push(rows.clone());
-    }
     batch.put(Family::State, key::restore(space), progress.encode());
-    Ok(progress.done)
+    let mut parts = catalog.restoring.take().map(|restoring| restoring.parts).unwrap_or_default();
+    if step == Step::StorePart
+        && let RestoreCommand::Part { number, rows, .. }
+        | RestoreCommand::Replace { number, rows, .. } = command
+    {
+        batch.put(Family::State, key::restored(space, *number), codec::encode(VERSION, rows));
+        parts.push(rows.clone());
+    }
+    catalog.restoring = Some(Box::new(RestoreState { progress, parts }));
+    Ok(done)
+}
+
+/// Checks that a standby holds exactly one backup whenever it counts as complete. A promotion and
+/// the next backup are both decided here, so no data shard takes part in both.
+fn check_standby(catalog: &Catalog, step: Step, next: &Progress) -> Result<(), Rejection> {
+    let Some(standby) = &next.standby else { return Ok(()) };
+    let complete = catalog.standby().filter(|(_, it)| it.is_complete()).map(|(it, _)| it.backup);
+    let shard_count = catalog.require_cluster()?.shard_count;
+    let problem = match step {
+        Step::Begin | Step::Advance if standby.base.is_some() && standby.base != complete => {
+            "the standby is no longer at the base of this backup".to_owned()
+        }
+        Step::Begin | Step::Advance if standby.shard_count < shard_count => format!(
+            "the primary has {0} shards, but the standby has {shard_count}: bootstrap a new \
+             standby with cluster.shards = {0}",
+            standby.shard_count
+        ),
+        Step::StorePart if complete.is_some() => "the backup is already complete".to_owned(),
+        Step::Finish if complete.is_none() => {
+            "the standby has only part of its backup: run `kontiki link promote`".to_owned()
+        }
+        Step::Complete => {
+            let parts = catalog.restoring.iter().flat_map(|restoring| &restoring.parts);
+            return BackupCatalog::read(catalog.space, parts.flatten()).map(drop);
+        }
+        Step::AlreadyApplied | Step::Begin | Step::Advance | Step::StorePart | Step::Finish => {
+            return Ok(());
+        }
+    };
+    Err(Rejection::NotRestorable(problem))
+}
+
+fn discard_parts(catalog: &mut Catalog, batch: &mut WriteBatch) {
+    if let Some(restoring) = &mut catalog.restoring {
+        restoring.parts.clear();
+    }
+    batch.delete_range(Family::State, key::all_restored(catalog.space));
 }
 
 /// Checks that nothing was ever created in this cluster. Ids that it has issued, even for resources
@@ -119,7 +161,8 @@ fn finish(
     // Restore users and access rules only if the cluster's feature level guarantees that every node
     // supports them. Otherwise the replicas would diverge.
     let has_access = current.feature_level >= FeatureLevel::SQS_AMQP;
-    let access = AccessRows::read(catalog.space, rows.filter(|_| has_access))?;
+    let keeps_secrets = catalog.standby().is_some();
+    let access = AccessRows::read(catalog.space, rows.filter(|_| has_access), keeps_secrets)?;
     let (Some(backup), Some(counters)) = (contents.cluster, contents.counters) else {
         return Err(crate::restore::invalid_row("missing (cluster row)"));
     };
@@ -152,10 +195,7 @@ fn finish(
     // The configs of brokers belong to the nodes of the original cluster.
     let groups = contents.configs.into_iter().filter(|row| row.0 == ConfigResource::Group);
     groups.for_each(|row| catalog.put_configs(row, batch));
-    if let Some(restoring) = &mut catalog.restoring {
-        restoring.parts.clear();
-    }
-    batch.delete_range(Family::State, key::all_restored(catalog.space));
+    discard_parts(catalog, batch);
     Ok(())
 }
 

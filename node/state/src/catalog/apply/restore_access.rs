@@ -25,6 +25,7 @@ impl AccessRows {
     pub(super) fn read<'a>(
         space: Space,
         rows: impl Iterator<Item = &'a RestoredRow>,
+        keeps_secrets: bool,
     ) -> Result<Self, Rejection> {
         let (users, roles) = (key::access::users(space), key::access::roles(space));
         let (rules, quotas) = (key::access::rules(space), key::access::client_quotas(space));
@@ -32,7 +33,8 @@ impl AccessRows {
         for row in rows {
             let full_key = key::with_space(space, &row.key);
             if users.contains(&full_key) {
-                access.users.push(without_secrets(decode("user", &row.value)?));
+                let user = decode("user", &row.value)?;
+                access.users.push(if keeps_secrets { user } else { without_secrets(user) });
             } else if roles.contains(&full_key) {
                 access.roles.push(decode("role", &row.value)?);
             } else if rules.contains(&full_key) {

@@ -20,7 +20,7 @@ use crate::settings::{CompressionPolicy, TRANSFER_BYTES_MAX, TimestampType, UNLI
 use crate::stamp::Stamp;
 
 /// The highest offset. Kafka's offsets are signed 64-bit integers.
-const OFFSET_MAX: u64 = i64::MAX.cast_unsigned();
+pub(super) const OFFSET_MAX: u64 = i64::MAX.cast_unsigned();
 
 /// Maximum number of producer states that one append evicts from a partition. Without it, the first
 /// append after lowering `producers_max` could be very slow.
@@ -108,6 +108,9 @@ pub fn check<'a>(
     let state = live(&machine.rows, partition)?;
     if state.settings.event_store && !matches!(source, AppendSource::Queue) {
         return Err(Rejection::IsAnEventStore(StoreOperation::Produce).into());
+    }
+    if state.settings.is_mirror {
+        return Err(Rejection::IsAMirror.into());
     }
     if let Some(expected) = leader_term.filter(|term| *term != stamp.term) {
         let current = stamp.term;

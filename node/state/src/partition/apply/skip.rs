@@ -19,8 +19,8 @@ use crate::partition::{
 };
 use crate::transaction_id::{Decision, ProducerIdentity};
 
-/// The producer of the marker that replaces a log's last batch. Its id is never issued.
-const NO_PRODUCER: ProducerIdentity =
+/// The producer of a marker that only ends a gap. Its id is never issued.
+pub(super) const NO_PRODUCER: ProducerIdentity =
     ProducerIdentity { id: ProducerId(i64::MAX.cast_unsigned()), epoch: ProducerEpoch(0) };
 
 pub(super) fn apply(

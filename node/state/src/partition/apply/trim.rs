@@ -50,6 +50,9 @@ pub(super) fn delete_records(
         return Err(Rejection::IsAnEventStore(StoreOperation::DeleteRecords).into());
     }
     let (start, end) = (state.log_start_offset, state.log_end_offset);
+    if state.settings.is_mirror && before.is_none_or(|before| before > start) {
+        return Err(Rejection::IsAMirror.into());
+    }
     let before = before.unwrap_or(end);
     if before > end {
         return Err(Rejection::OffsetOutOfRange { partition, offset: before, start, end }.into());

@@ -34,6 +34,9 @@ pub fn open(
     if state.settings.event_store {
         return Err(Rejection::IsAnEventStore(StoreOperation::Produce).into());
     }
+    if state.settings.is_mirror {
+        return Err(Rejection::IsAMirror.into());
+    }
     if partitions.level < FeatureLevel::TRANSACTIONS {
         return Err(Rejection::TransactionsUnsupported(partition).into());
     }

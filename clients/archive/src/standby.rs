@@ -1,0 +1,224 @@
+//! Keeps a standby cluster at the newest backup of its primary, and promotes it.
+//!
+//! All progress is stored in the standby, and every step is conditional on it. Any number of
+//! processes can therefore call these functions, and can be killed at any time.
+
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use kontiki_client::{Admin, latest, v1};
+
+use crate::changes::{self, Change, PartReader};
+use crate::create::{Purpose, create_as};
+use crate::manifest::ShardFiles;
+use crate::reader::Reader;
+use crate::restore::parse_backup_id;
+use crate::{BackupState, CreatedBackup, Error, Manifest, SHARD_CONCURRENCY, Target, list};
+
+/// The state of a standby.
+pub type State = latest::DescribeStandbyResponse;
+
+/// Like [`create_incremental`](crate::create_incremental), for a standby. With `secrets`, the
+/// backup has the users' password hashes and access keys.
+///
+/// # Errors
+/// As [`create_incremental`](crate::create_incremental), or there are secrets but no key.
+pub async fn create(
+    primary: &Admin,
+    target: &Target,
+    full_every: Duration,
+    secrets: bool,
+    interrupt: impl Future<Output = ()>,
+) -> Result<CreatedBackup, Error> {
+    if secrets && target.key().is_none() {
+        return Err(Error::Key("a backup with secrets must be encrypted: set a key".to_owned()));
+    }
+    create_as(primary, target, full_every, Purpose::Standby { secrets }, interrupt).await
+}
+
+/// Returns the state of a standby.
+///
+/// # Errors
+/// The cluster is unavailable.
+pub async fn describe(standby: &Admin) -> Result<State, Error> {
+    Ok(standby.latest().describe_standby(latest::DescribeStandbyRequest::default()).await?)
+}
+
+/// Whether a standby has applied all of its current backup.
+#[must_use]
+pub fn is_complete(state: &State) -> bool {
+    state.backup.as_ref().is_some_and(|backup| state.complete_ms == Some(backup.time_ms))
+}
+
+/// Finishes the backup that the standby is applying, and then applies the newest backup of the
+/// cluster `primary`.
+///
+/// # Errors
+/// A needed file is missing or corrupt, another process has moved the standby on or promoted it, or
+/// the cluster or the target is unreachable.
+pub async fn catch_up(
+    standby: &Admin,
+    target: &Target,
+    primary: &str,
+    behind_max: Duration,
+) -> Result<(), Error> {
+    let state = describe(standby).await?;
+    let stored = list(target).await?.into_iter().filter_map(|listed| match listed.state {
+        BackupState::Complete(it) if it.cluster_id == primary => Some((listed.name, it)),
+        BackupState::Complete(_) | BackupState::Incomplete | BackupState::Corrupt(_) => None,
+    });
+    let follower = Follower { standby, target, stored: stored.collect() };
+    let is_newer = |it: &Manifest| state.backup.as_ref().is_none_or(|at| at.time_ms < it.time_ms);
+    let newest = follower.stored.last().map(|(_, it)| it).filter(|it| is_newer(it));
+    let mut base_id = state.backup.as_ref().map(|it| it.backup_id.clone()).unwrap_or_default();
+    if let Some(current) = state.backup.as_ref().filter(|_| !is_complete(&state)) {
+        match follower.apply(current).await {
+            Err(error @ (Error::NotFound(_) | Error::Corrupt(_))) if newest.is_some() => {
+                tracing::warn!(%error, "cannot finish a backup; applying a newer one in full");
+                base_id.clear();
+            }
+            applied => applied?,
+        }
+    }
+    let Some(newest) = newest else { return Ok(()) };
+    let mut next = latest::StandbyBackup::default();
+    next.backup_id = parse_backup_id(&newest.backup_id)
+        .ok_or_else(|| Error::Corrupt(vec![format!("invalid backup id in {target}")]))?;
+    (next.cluster_id, next.time_ms) = (newest.cluster_id.clone(), newest.time_ms);
+    next.shard_count = u32::try_from(newest.shards.len().saturating_sub(1)).unwrap_or(u32::MAX);
+    next.behind_ms_max = u64::try_from(behind_max.as_millis()).unwrap_or(u64::MAX);
+    if follower.name_of(&base_id).is_ok() {
+        next.base_id = base_id;
+    }
+    follower.apply(&next).await
+}
+
+/// Makes a standby an ordinary cluster with the data of its complete backup. Idempotent.
+///
+/// # Errors
+/// The standby has moved on or is applying the backup, or is unavailable.
+pub async fn promote(standby: &Admin, backup: &latest::StandbyBackup) -> Result<(), Error> {
+    let shards = follow(standby, backup, 0).await?;
+    if !shards.iter().all(|shard| shard.finished) {
+        let backup_id = backup.backup_id.clone();
+        standby.finish_restore(v1::FinishRestoreRequest { backup_id, shards }).await?;
+    }
+    Ok(())
+}
+
+/// Makes `backup` the standby's current one, and returns the progress of all its shards.
+async fn follow(
+    standby: &Admin,
+    backup: &latest::StandbyBackup,
+    feature_level: u32,
+) -> Result<Vec<v1::RestoredShard>, Error> {
+    let mut request = latest::FollowBackupRequest::default();
+    (request.backup, request.feature_level) = (Some(backup.clone()), feature_level);
+    loop {
+        let shards = standby.latest().follow_backup(request.clone()).await?.shards;
+        if !shards.is_empty() {
+            return Ok(shards);
+        }
+        let mut grow = v1::AddShardsRequest::default();
+        grow.total = backup.shard_count;
+        standby.add_shards(grow).await?;
+    }
+}
+
+struct Follower<'a> {
+    standby: &'a Admin,
+    target: &'a Target,
+    /// The names and manifests of the primary's backups, oldest first.
+    stored: Vec<(String, Manifest)>,
+}
+
+impl Follower<'_> {
+    fn name_of(&self, id: &[u8]) -> Result<&str, Error> {
+        let has_id = |it: &Manifest| parse_backup_id(&it.backup_id).is_some_and(|it| it == id);
+        let found = self.stored.iter().find(|(_, manifest)| has_id(manifest));
+        found.map(|(name, _)| name.as_str()).ok_or_else(|| {
+            Error::NotFound(format!("{} lacks a backup that the standby needs", self.target))
+        })
+    }
+
+    async fn apply(&self, backup: &latest::StandbyBackup) -> Result<(), Error> {
+        let next = Reader::open(self.target, Some(self.name_of(&backup.backup_id)?)).await?;
+        let level = next.manifest.feature_level;
+        // Planned first, so that an unreadable backup leaves the previous one promotable.
+        let mut plans = self.plan(backup, &next).await;
+        let mut backup = backup.clone();
+        if matches!(plans, Err(Error::NotFound(_) | Error::Corrupt(_))) {
+            let mut in_full = backup.clone();
+            in_full.base_id.clear();
+            let current = describe(self.standby).await?.backup;
+            if current.is_none_or(|it| it.backup_id != backup.backup_id) {
+                (plans, backup) = (self.plan(&in_full, &next).await, in_full);
+            }
+        }
+        let mut plans = plans?;
+        let mut progress = follow(self.standby, &backup, level).await?;
+        // Another link may have begun this backup with another base.
+        let decided = describe(self.standby).await?.backup;
+        let is_other = |it: &latest::StandbyBackup| {
+            it.backup_id == backup.backup_id && it.base_id != backup.base_id
+        };
+        if let Some(decided) = decided.filter(is_other) {
+            plans = self.plan(&decided, &next).await?;
+        }
+        let mut uploads = Vec::new();
+        for (shard, changes) in next.manifest.shards.iter().zip(plans) {
+            let Some(done) = progress.iter_mut().find(|it| it.shard == shard.shard) else {
+                return Err(Error::Corrupt(vec![format!("{}: invalid shards", next.name)]));
+            };
+            let applied = std::mem::replace(&mut done.parts, changes.len() as u64);
+            uploads.push(self.upload(&backup, (&next, shard), changes, applied));
+        }
+        stream::iter(uploads).buffer_unordered(SHARD_CONCURRENCY).try_collect::<()>().await?;
+        let request = v1::FinishRestoreRequest { backup_id: backup.backup_id, shards: progress };
+        self.standby.latest().complete_backup(request).await?;
+        Ok(())
+    }
+
+    /// Returns the changes of each shard of `next`.
+    async fn plan(
+        &self,
+        backup: &latest::StandbyBackup,
+        next: &Reader<'_>,
+    ) -> Result<Vec<Vec<Change>>, Error> {
+        let (mut base, mut plans) = (None, Vec::new());
+        if !backup.base_id.is_empty() {
+            base = Some(Reader::open(self.target, Some(self.name_of(&backup.base_id)?)).await?);
+        }
+        for shard in &next.manifest.shards {
+            plans.push(changes::plan(base.as_ref(), next, shard).await?);
+        }
+        Ok(plans)
+    }
+
+    /// Sends the changes of a shard, except the first `applied`.
+    async fn upload(
+        &self,
+        backup: &latest::StandbyBackup,
+        (reader, shard): (&Reader<'_>, &ShardFiles),
+        changes: Vec<Change>,
+        mut applied: u64,
+    ) -> Result<(), Error> {
+        let mut parts = PartReader::new(reader, shard);
+        for (number, Change { part, after, last_key }) in (0..).zip(changes) {
+            if number < applied {
+                continue;
+            }
+            let v1::BackupPart { rows, crc, .. } = match part {
+                Some(part) => parts.read(part).await?,
+                None => v1::BackupPart::default(),
+            };
+            let (backup_id, shard) = (backup.backup_id.clone(), shard.shard);
+            let mut request = latest::ReplaceRangeRequest::default();
+            request.part =
+                Some(v1::RestorePartRequest { backup_id, shard, part: number, rows, crc });
+            (request.after, request.last_key) = (after, last_key);
+            applied = self.standby.latest().replace_range(request).await?.parts;
+        }
+        Ok(())
+    }
+}

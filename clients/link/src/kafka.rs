@@ -1,0 +1,247 @@
+//! A Kafka link: copies topics at their own offsets, with their configs, group offsets and schemas.
+//!
+//! * `config`: the table `[kafka.NAME]`
+//! * `connection`, `sasl`, `source`: a Kafka client, with the requests that the link needs
+//! * `topics`: creates and updates the mirrors
+//! * `copier`, `batches`: fetch records, and append the committed ones to the mirrors
+//! * `offsets`, `schemas`: copy consumer groups and the schema registry
+//! * `dry_run`, `promote`: the commands before and after the copy
+
+mod batches;
+mod config;
+mod connection;
+mod copier;
+mod dry_run;
+mod offsets;
+mod promote;
+mod sasl;
+mod schemas;
+mod source;
+mod topics;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_client::{Admin, latest};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) use self::config::Section;
+use self::copier::Copier;
+use self::offsets::OffsetCopier;
+use self::schemas::{Registry, SchemaCopier};
+use self::source::{Bound, Cluster, Source};
+use self::topics::TopicSync;
+use crate::monitor::Monitor;
+use crate::rate::RateLimit;
+use crate::{Error, stopped};
+
+/// Interval at which topics, group offsets and schemas are compared.
+const SYNC_INTERVAL: Duration = Duration::from_secs(3);
+/// Minimum time between two metadata requests, when a leader has changed.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
+/// Maximum number of concurrent requests about topics, partitions, groups or subjects.
+const CONCURRENCY: usize = 16;
+
+/// A topic's name and a partition's number.
+type PartitionKey = (String, u32);
+type Offsets = BTreeMap<PartitionKey, u64>;
+
+pub(crate) struct Migration {
+    source: Source,
+    destination: Admin,
+    topics: Selection,
+    groups: Selection,
+    registry: Option<Registry>,
+    rate: Option<RateLimit>,
+    pub behind_max: Duration,
+}
+
+/// Selects names by patterns in which `*` stands for any text.
+struct Selection {
+    include: Vec<String>,
+    exclude: Vec<String>,
+}
+
+/// The destination's mirrors that a link selects, and the destination's time.
+struct Mirrors {
+    all: BTreeMap<String, latest::Mirror>,
+    time_ms: i64,
+}
+
+impl Selection {
+    fn contains(&self, name: &str) -> bool {
+        let any = |patterns: &[String]| patterns.iter().any(|pattern| matches(pattern, name));
+        any(&self.include) && !any(&self.exclude)
+    }
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let inner = name.strip_prefix(prefix).and_then(|name| name.strip_suffix(suffix));
+    let after = |name: &str, part: &str| Some(name.find(part)? + part.len());
+    inner.is_some_and(|inner| {
+        middle.split('*').try_fold(0, |at, part| Some(at + after(&inner[at..], part)?)).is_some()
+    })
+}
+
+impl Mirrors {
+    fn has_promoted(&self) -> bool {
+        self.all.values().any(|mirror| mirror.promoted)
+    }
+}
+
+impl Migration {
+    pub(crate) async fn run(self: Arc<Self>, monitor: Arc<Monitor>, stop: watch::Receiver<bool>) {
+        tokio::select! {
+            () = Box::pin(self.copy(&monitor)) => monitor.set_promoted(),
+            () = stopped(stop.clone()) => {}
+        }
+        stopped(stop).await;
+    }
+
+    /// Copies everything until a mirror is promoted.
+    async fn copy(self: &Arc<Self>, monitor: &Arc<Monitor>) {
+        let copier = Arc::new(Copier::new(Arc::clone(self), Arc::clone(monitor)));
+        let (publish, cluster) = watch::channel(None);
+        let topics = async {
+            let (mut sync, mut lanes) = (TopicSync::default(), JoinSet::new());
+            loop {
+                let round = async {
+                    let (cluster, mirrors) = self.describe().await?;
+                    if mirrors.has_promoted() {
+                        return Ok(true);
+                    }
+                    let ready = sync.run(self, monitor, &cluster, &mirrors).await?;
+                    copier.start(&cluster, ready, &mut lanes);
+                    publish.send_replace(Some(Arc::new(cluster)));
+                    Ok::<_, Error>(false)
+                };
+                if monitor.report("topics", Box::pin(round).await) == Some(true) {
+                    return;
+                }
+                if let Some(Err(error)) = lanes.try_join_next() {
+                    std::panic::resume_unwind(error.into_panic());
+                }
+                sleep(REFRESH_INTERVAL).await;
+                let _ = timeout(SYNC_INTERVAL, copier.needs_metadata.notified()).await;
+            }
+        };
+        let progress = async {
+            loop {
+                copier.report_progress();
+                sleep(Duration::from_millis(500)).await;
+            }
+        };
+        let _: Infallible = tokio::select! {
+            () = Box::pin(topics) => return,
+            never = Box::pin(self.copy_offsets(monitor, cluster.clone())) => never,
+            never = Box::pin(self.copy_schemas(&copier, monitor, cluster)) => never,
+            never = progress => never,
+        };
+    }
+
+    async fn copy_offsets(&self, monitor: &Monitor, mut cluster: Published) -> Infallible {
+        let mut offsets = OffsetCopier::default();
+        loop {
+            let (cluster, started) = (current(&mut cluster).await, Instant::now());
+            monitor.report("groups", Box::pin(offsets.run(self, &cluster)).await);
+            sleep(SYNC_INTERVAL.max(4 * started.elapsed())).await;
+        }
+    }
+
+    /// Lets the copier pass an offset only after the schemas that existed then are copied.
+    async fn copy_schemas(
+        &self,
+        copier: &Copier,
+        monitor: &Monitor,
+        mut cluster: Published,
+    ) -> Infallible {
+        let Some(registry) = &self.registry else { return std::future::pending().await };
+        let mut schemas = SchemaCopier::default();
+        loop {
+            let (cluster, started) = (current(&mut cluster).await, Instant::now());
+            let (ends, _) = self.source.offsets(&cluster, |_| Some(Bound::StableEnd)).await;
+            let copied = Box::pin(schemas.run(registry, &self.destination)).await;
+            if monitor.report("schemas", copied).is_some() {
+                copier.set_ceilings(&ends);
+            }
+            sleep((SYNC_INTERVAL / 3).max(2 * started.elapsed()).min(10 * SYNC_INTERVAL)).await;
+        }
+    }
+
+    /// Returns the source's selected topics, and the mirrors of that cluster.
+    async fn describe(&self) -> Result<(Cluster, Mirrors), Error> {
+        let cluster = self.source.cluster(&self.topics).await?;
+        let mirrors = self.mirrors(Some(&cluster.id)).await?;
+        Ok((cluster, mirrors))
+    }
+
+    /// Returns the selected mirrors of one source cluster, or of all.
+    async fn mirrors(&self, cluster_id: Option<&str>) -> Result<Mirrors, Error> {
+        let (mut all, mut request) = (BTreeMap::new(), latest::ListMirrorsRequest::default());
+        loop {
+            let page = self.destination.latest().list_mirrors(request.clone()).await?;
+            for mirror in page.mirrors {
+                request.after.clone_from(&mirror.topic);
+                let is_own = cluster_id.is_none_or(|id| source::cluster_of(&mirror.source) == id);
+                if is_own && self.topics.contains(&mirror.topic) {
+                    all.insert(mirror.topic.clone(), mirror);
+                }
+            }
+            if !page.more {
+                return Ok(Mirrors { all, time_ms: page.time_ms });
+            }
+        }
+    }
+
+    /// Records the number of offsets that the mirrors lack.
+    pub(crate) async fn measure(&self, monitor: &Monitor) -> Result<(), Error> {
+        if self.mirrors(None).await?.all.values().map(|it| it.promoted).min() == Some(true) {
+            monitor.set_promoted();
+            return Ok(());
+        }
+        let (cluster, mirrors) = self.describe().await?;
+        let starts = self.source.all_offsets(&cluster, Bound::Start).await?;
+        let ends = self.source.all_offsets(&cluster, Bound::End).await?;
+        let copied = self.mirror_ends(&mirrors).await?;
+        let lacking = ends.iter().map(|(key, end)| {
+            end.saturating_sub(*copied.get(key).max(starts.get(key)).unwrap_or(&0))
+        });
+        monitor.set_backlog(lacking.sum());
+        Ok(())
+    }
+}
+
+/// The source's metadata, once it was read.
+type Published = watch::Receiver<Option<Arc<Cluster>>>;
+
+async fn current(published: &mut Published) -> Arc<Cluster> {
+    let cluster = published.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+    cluster.expect("the sender outlives its receivers")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_stands_for_any_text() {
+        for (pattern, yes, no) in [
+            ("orders", "orders", "orders2"),
+            ("a*", "a", "ba"),
+            ("*-changelog", "x-changelog", "x-changelogs"),
+            ("a*a", "aa", "a"),
+            ("a*b*c*d", "a-b-c-d", "a-c-b-d"),
+        ] {
+            assert!(
+                matches(pattern, yes) && !matches(pattern, no) && matches("*", no),
+                "{pattern}"
+            );
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! `kontiki link`: a client process that connects a cluster to other systems.
+//!
+//! A link keeps no state of its own. It reads, writes durably, and only then advances, and each
+//! write is conditional. It can therefore be killed at any time, and several copies can run at once.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `config` | reads and validates the file |
+//! | `push` | posts the messages of a queue to a URL |
+//! | `kafka` | copies the topics, group offsets and schemas of a Kafka cluster |
+//! | `standby` | applies the backups of one cluster to another |
+//! | `monitor`, `server` | the status and metrics of running links, and their HTTP port |
+//! | `http`, `tls`, `rate` | outgoing connections and rate limits |
+
+mod config;
+mod error;
+mod http;
+mod kafka;
+mod monitor;
+mod push;
+mod rate;
+mod server;
+mod standby;
+mod tls;
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::Serialize;
+use tokio::sync::watch;
+
+pub use self::config::Defaults;
+pub use self::error::Error;
+use self::monitor::Monitor;
+pub use self::monitor::{State, Status};
+
+/// The links of one file.
+pub struct Links {
+    /// The address at which the running process serves its status and metrics.
+    pub listen: SocketAddr,
+    links: Vec<Link>,
+}
+
+struct Link {
+    name: String,
+    kind: Kind,
+}
+
+enum Kind {
+    Push(Arc<push::Push>),
+    Kafka(Arc<kafka::Migration>),
+    Standby(Arc<standby::Standby>),
+}
+
+/// One line of a dry run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// What the line is about, such as `topic orders`.
+    pub subject: String,
+    /// What the link would do with it.
+    pub outcome: Outcome,
+    /// The amount, or the reason.
+    pub detail: String,
+}
+
+/// The treatment of the subject of a [`Finding`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Outcome {
+    /// It is copied or delivered.
+    Included,
+    /// The link works without it.
+    Skipped,
+    /// The link cannot work until this is corrected.
+    Blocked,
+}
+
+/// The options of [`Links::promote`].
+#[derive(Debug, Clone, Default)]
+pub struct Promotion {
+    /// How long to wait for the source or the store.
+    pub timeout: Duration,
+    /// Kafka: promote without reading the source.
+    pub force: bool,
+    /// Kafka: promote although groups have members in the source.
+    pub allow_members: bool,
+    /// Kafka: promote although retention will delete unconsumed records.
+    pub allow_expiry: bool,
+    /// Standby: the operator confirms that the primary is stopped or isolated.
+    pub is_primary_stopped: bool,
+}
+
+/// Receives the progress and warnings of a command.
+pub type Notice<'a> = &'a (dyn Fn(&str) + Sync);
+
+impl Finding {
+    fn new(subject: impl ToString, outcome: Outcome, detail: impl ToString) -> Self {
+        Self { subject: subject.to_string(), outcome, detail: detail.to_string() }
+    }
+}
+
+impl Link {
+    fn monitor(&self) -> Arc<Monitor> {
+        let (kind, behind_max) = match &self.kind {
+            Kind::Push(link) => ("push", link.behind_max),
+            Kind::Kafka(link) => ("kafka", link.behind_max),
+            Kind::Standby(link) => ("standby", link.behind_max),
+        };
+        Arc::new(Monitor::new(&self.name, kind, behind_max))
+    }
+
+    /// Asks the clusters, because no process reports on the link.
+    async fn measure(&self) -> Status {
+        let monitor = self.monitor().without_log();
+        let measured = match &self.kind {
+            Kind::Push(link) => link.measure(&monitor).await,
+            Kind::Kafka(link) => link.measure(&monitor).await,
+            Kind::Standby(link) => link.measure(&monitor).await.map(drop),
+        };
+        monitor.report("status", measured);
+        let status = monitor.status();
+        let state = if status.state == State::Promoted { State::Promoted } else { State::Stopped };
+        Status { state, ..status }
+    }
+}
+
+impl Links {
+    /// Reads a file, and the files that it names. With `only`, just that link is loaded.
+    ///
+    /// # Errors
+    /// [`Error::Config`], with the line of the mistake.
+    pub fn load(path: &Path, defaults: &Defaults, only: Option<&str>) -> Result<Self, Error> {
+        config::load(path, defaults, only)
+    }
+
+    /// Runs all links until `stop` is true. Failures are retried, and reported in the status.
+    ///
+    /// # Errors
+    /// The address `listen` is unavailable.
+    pub async fn run(self, stop: watch::Receiver<bool>, notice: Notice<'_>) -> Result<(), Error> {
+        let monitors: Vec<Arc<Monitor>> = self.links.iter().map(Link::monitor).collect();
+        let listener = server::bind(self.listen).await?;
+        let address = listener.local_addr().unwrap_or(self.listen);
+        let names: Vec<&str> = self.links.iter().map(|link| link.name.as_str()).collect();
+        notice(&format!("running {}; metrics at http://{address}/metrics", names.join(", ")));
+        // Each link has its own task, so that a busy one delays no other.
+        let mut tasks = tokio::task::JoinSet::new();
+        for (link, monitor) in self.links.into_iter().zip(monitors.clone()) {
+            match link.kind {
+                Kind::Push(link) => tasks.spawn(link.run(monitor, stop.clone())),
+                Kind::Kafka(link) => tasks.spawn(link.run(monitor, stop.clone())),
+                Kind::Standby(link) => tasks.spawn(link.run(monitor, stop.clone())),
+            };
+        }
+        tokio::select! {
+            // This resumes a panic, so that the process exits and is restarted.
+            _ = tasks.join_all() => Ok(()),
+            never = server::serve(listener, monitors) => match never {},
+        }
+    }
+
+    /// Returns the status of each link: from the running process, or else from the clusters.
+    pub async fn status(&self) -> Vec<Status> {
+        let running = server::query(self.listen).await.unwrap_or_default();
+        let statuses = self.links.iter().map(async |link| {
+            match running.iter().find(|status| status.name == link.name) {
+                Some(status) => status.clone(),
+                None => Box::pin(link.measure()).await,
+            }
+        });
+        join_all(statuses).await
+    }
+
+    /// Returns what each link would do, by its name. Changes nothing.
+    pub async fn dry_run(&self) -> Vec<(String, Vec<Finding>)> {
+        let mut all = Vec::new();
+        for Link { name, kind } in &self.links {
+            let findings = match kind {
+                Kind::Push(link) => Box::pin(link.dry_run()).await,
+                Kind::Kafka(link) => Box::pin(link.dry_run()).await,
+                Kind::Standby(link) => Box::pin(link.dry_run()).await,
+            };
+            let blocked = |error| vec![Finding::new("link", Outcome::Blocked, error)];
+            all.push((name.clone(), findings.unwrap_or_else(blocked)));
+        }
+        all
+    }
+
+    /// Ends the only Kafka or standby link, so that its destination accepts writes. Returns a
+    /// summary. Repeating it is safe.
+    ///
+    /// # Errors
+    /// There is not exactly one such link, or a condition for the promotion does not hold.
+    pub async fn promote(&self, options: &Promotion, notice: Notice<'_>) -> Result<String, Error> {
+        let mut links = self.links.iter().filter(|link| !matches!(link.kind, Kind::Push(_)));
+        let invalid = |text: &str| Err(Error::Config(text.to_owned()));
+        let link = match (links.next(), links.next()) {
+            (Some(link), None) => link,
+            (None, _) => return invalid("only Kafka and standby links can be promoted"),
+            (Some(_), Some(_)) => return invalid("the file has several links: name one"),
+        };
+        match &link.kind {
+            Kind::Kafka(_) if options.is_primary_stopped => {
+                invalid("--primary-stopped applies only to a standby link")
+            }
+            Kind::Kafka(migration) => {
+                if options.force {
+                    let mut running = server::query(self.listen).await.into_iter().flatten();
+                    let backlog = running.find(|it| it.name == link.name).and_then(|it| it.backlog);
+                    let backlog =
+                        backlog.map_or("an unknown number of".to_owned(), |it| it.to_string());
+                    notice(&format!("warning: the mirrors last lacked {backlog} offsets"));
+                }
+                Box::pin(migration.promote(link.monitor().without_log(), options, notice)).await
+            }
+            Kind::Standby(_) if options.force || options.allow_members || options.allow_expiry => {
+                invalid("--force, --allow-members and --allow-expiry apply only to a Kafka link")
+            }
+            Kind::Standby(standby) => Box::pin(standby.promote(options, notice)).await,
+            Kind::Push(_) => invalid("a push link cannot be promoted"),
+        }
+    }
+}
+
+/// Resolves once `stop` is true, or its sender is dropped.
+async fn stopped(mut stop: watch::Receiver<bool>) {
+    let _ = stop.wait_for(|stop| *stop).await;
+}
+
+/// Returns the time in milliseconds since 1970.
+fn now_ms() -> i64 {
+    let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,100 @@
+//! The circuit breaker of a push link. While it is open, only one message at a time probes the
+//! endpoint, so that an outage does not use up the attempts of the others.
+
+use std::time::Duration;
+
+use kontiki_client::Backoff;
+use tokio::time::Instant;
+
+/// The breaker opens when this many different messages fail in a row.
+const FAILURES_MAX: usize = 5;
+const PAUSE_MS_MIN: u64 = 500;
+const PAUSE_MS_MAX: u64 = 30_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Breaker {
+    /// The ids of the messages that have failed since the last success.
+    failed: Vec<String>,
+    /// The time of the next probe, while the breaker is open.
+    pause: Option<(Instant, Backoff)>,
+    is_probing: bool,
+}
+
+impl Breaker {
+    pub(super) fn is_open(&self) -> bool {
+        self.pause.is_some()
+    }
+
+    /// Returns the time from which a probe may start, if one is needed and none is running.
+    pub(super) fn next_probe(&self) -> Option<Instant> {
+        self.pause.as_ref().filter(|_| !self.is_probing).map(|(until, _)| *until)
+    }
+
+    pub(super) fn may_probe(&self) -> bool {
+        self.next_probe().is_some_and(|at| at <= Instant::now())
+    }
+
+    pub(super) fn begin_probe(&mut self) {
+        self.is_probing = true;
+    }
+
+    /// Records that the endpoint has handled a message, even if it has rejected it.
+    pub(super) fn handled(&mut self) {
+        self.failed.clear();
+    }
+
+    /// Records that a probe was handled and settled.
+    pub(super) fn close(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Records a failure that the message may have caused. Returns whether the breaker is open.
+    pub(super) fn fail(&mut self, message_id: &str, is_probe: bool) -> bool {
+        if !self.is_open() && !self.failed.iter().any(|known| known == message_id) {
+            self.failed.push(message_id.to_owned());
+        }
+        if is_probe || self.failed.len() >= FAILURES_MAX {
+            self.open(is_probe, None);
+        }
+        self.is_open()
+    }
+
+    /// Opens the breaker. Requests that were already running do not lengthen the pause.
+    pub(super) fn open(&mut self, is_probe: bool, retry_after: Option<Duration>) {
+        let (now, is_new) = (Instant::now(), !self.is_open());
+        let (until, backoff) =
+            self.pause.get_or_insert_with(|| (now, Backoff::between(PAUSE_MS_MIN, PAUSE_MS_MAX)));
+        let pause = if is_new || is_probe { backoff.next(0) } else { Duration::ZERO };
+        *until = (*until).max(now + pause.max(retry_after.unwrap_or_default()));
+        self.is_probing &= !is_probe;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_hour_of_failures_takes_few_probes() {
+        let (mut breaker, start, mut probes) = (Breaker::default(), Instant::now(), 0);
+        assert!((0..100).all(|_| !breaker.fail("poison", false)), "one message cannot open it");
+        assert_eq!(
+            ["a", "b", "c", "d"].map(|id| breaker.fail(id, false)),
+            [false, false, false, true]
+        );
+        (0..256).for_each(|_| breaker.open(false, None));
+        assert!(breaker.next_probe().unwrap() <= start + Duration::from_millis(PAUSE_MS_MIN));
+        while start.elapsed() < Duration::from_secs(3_600) {
+            assert!(!breaker.may_probe());
+            tokio::time::sleep_until(breaker.next_probe().unwrap()).await;
+            breaker.begin_probe();
+            assert!(!breaker.may_probe() && breaker.fail("a", true));
+            probes += 1;
+        }
+        assert!((120..250).contains(&probes), "{probes}");
+        breaker.open(false, Some(Duration::from_secs(100)));
+        assert_eq!(breaker.next_probe(), Some(Instant::now() + Duration::from_secs(100)));
+        breaker.close();
+        assert!(!breaker.is_open() && !breaker.fail("a", false));
+    }
+}

@@ -1,0 +1,277 @@
+//! The event loop of a push link: receives messages, starts their requests, and settles them.
+//!
+//! Receives and settlements are batched, and overlap with the requests, so that `concurrency`
+//! requests run all the time. Memory: at most four times that many messages, and their outputs.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_client::v1::{self, IncomingMessage};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
+
+use super::breaker::Breaker;
+use super::endpoint::Verdict;
+use super::settle::{self, BATCH_MAX, Finished};
+use super::{PAUSED, Push, Queues};
+use crate::monitor::Monitor;
+use crate::stopped;
+
+const LEASE_MS: u64 = 15_000;
+/// A lease survives two failed extensions.
+const EXTEND_INTERVAL: Duration = Duration::from_secs(4);
+/// Short, because a stopping link waits for its receives.
+const WAIT_MS: u32 = 2_000;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// No more messages are received while the held ones have this many bytes.
+const HELD_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of concurrent receives from a FIFO queue. Each takes one message, so the queue
+/// itself keeps the order of a group.
+const FIFO_RECEIVES_MAX: usize = 16;
+const SETTLEMENTS_MAX: usize = 2;
+
+enum Event {
+    /// The number of requested messages, and the result.
+    Received(usize, Result<v1::ReceiveResponse, kontiki_client::Error>),
+    /// The messages, and the reason why their outputs cannot be stored now.
+    Settled(Vec<Finished>, Option<String>),
+    Extended,
+}
+
+struct Dispatcher<'a> {
+    link: &'a Arc<Push>,
+    monitor: &'a Monitor,
+    /// Differs between processes, so that a queue with a single active consumer selects one.
+    consumer: String,
+    /// `None` while the link must not deliver.
+    queues: Option<Queues>,
+    breaker: Breaker,
+    /// The size of each leased message, by its receipt.
+    held: HashMap<String, usize>,
+    held_bytes: usize,
+    waiting: VecDeque<IncomingMessage>,
+    requests: JoinSet<Finished>,
+    /// The time from which the rate limit allows the next request.
+    next_request: Instant,
+    /// When the timers were last compared with the clock.
+    checked: Instant,
+    finished: Vec<Finished>,
+    calls: FuturesUnordered<BoxFuture<'a, Event>>,
+    /// The number of running receives, and of the messages that they have requested.
+    receives: (usize, usize),
+    settlements: usize,
+}
+
+/// Delivers messages until `stop`. Then finishes the running requests, and releases the rest.
+pub(super) async fn run(
+    link: &Arc<Push>,
+    monitor: &Monitor,
+    mut queues: watch::Receiver<Option<Queues>>,
+    stop: watch::Receiver<bool>,
+) {
+    let mut this = Dispatcher::new(link, monitor);
+    let mut extension = interval_at(Instant::now() + EXTEND_INTERVAL, EXTEND_INTERVAL);
+    extension.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut stop, mut is_stopping) = (Box::pin(stopped(stop)), false);
+    let mut is_output_fifo = false;
+    loop {
+        this.queues = queues.borrow_and_update().filter(|_| !is_stopping);
+        is_output_fifo = this.queues.map_or(is_output_fifo, |it| it.is_output_fifo);
+        this.start_requests();
+        this.settle(is_output_fifo);
+        this.receive();
+        if is_stopping && this.held.is_empty() && this.calls.is_empty() {
+            return;
+        }
+        let limited = (!this.waiting.is_empty()).then_some(this.next_request);
+        let wake = limited.or(this.breaker.next_probe()).filter(|at| *at > this.checked);
+        tokio::select! {
+            Some(finished) = this.requests.join_next() => {
+                this.finish(finished.expect("a request neither panics nor is canceled"));
+                while let Some(finished) = this.requests.try_join_next() {
+                    this.finish(finished.expect("a request neither panics nor is canceled"));
+                }
+            }
+            Some(event) = this.calls.next() => this.handle(event),
+            _ = extension.tick() => this.extend_leases(),
+            () = sleep_until(wake.unwrap_or(this.checked)), if wake.is_some() => {}
+            Ok(()) = queues.changed() => {}
+            () = &mut stop, if !is_stopping => is_stopping = true,
+        }
+    }
+}
+
+impl<'a> Dispatcher<'a> {
+    fn new(link: &'a Arc<Push>, monitor: &'a Monitor) -> Self {
+        Self {
+            link,
+            monitor,
+            consumer: format!(
+                "link-{}-{:08x}",
+                monitor.name(),
+                RandomState::new().hash_one(0) as u32
+            ),
+            queues: None,
+            breaker: Breaker::default(),
+            held: HashMap::new(),
+            held_bytes: 0,
+            waiting: VecDeque::new(),
+            requests: JoinSet::new(),
+            next_request: Instant::now(),
+            checked: Instant::now(),
+            finished: Vec::new(),
+            calls: FuturesUnordered::new(),
+            receives: (0, 0),
+            settlements: 0,
+        }
+    }
+
+    fn start_requests(&mut self) {
+        self.checked = Instant::now();
+        while let Some(message) = self.waiting.pop_front() {
+            let is_probe = self.breaker.may_probe();
+            if self.queues.is_none() || (self.breaker.is_open() && !is_probe) {
+                self.finished.push(Finished { message, verdict: None, is_probe: false });
+                continue;
+            }
+            if self.requests.len() >= self.link.concurrency || self.next_request > self.checked {
+                return self.waiting.push_front(message);
+            }
+            if let Some(rate) = &self.link.rate {
+                self.next_request = rate.take(1);
+            }
+            if is_probe {
+                self.breaker.begin_probe();
+            }
+            let link = Arc::clone(self.link);
+            self.requests.spawn(async move {
+                let verdict = Some(link.endpoint.post(&message).await);
+                Finished { message, verdict, is_probe }
+            });
+        }
+    }
+
+    fn finish(&mut self, finished: Finished) {
+        let Finished { message, verdict, is_probe } = &finished;
+        match verdict {
+            Some(Verdict::Unavailable(reason, retry_after)) => {
+                self.breaker.open(*is_probe, *retry_after);
+                self.monitor.report(PAUSED, Err::<(), _>(reason));
+            }
+            Some(Verdict::Fail(reason)) => {
+                if self.breaker.fail(&message.message_id, *is_probe) {
+                    self.monitor.report(PAUSED, Err::<(), _>(reason));
+                }
+            }
+            Some(Verdict::Acknowledge(_) | Verdict::Reject(_)) | None => self.breaker.handled(),
+        }
+        self.finished.push(finished);
+    }
+
+    fn settle(&mut self, is_output_fifo: bool) {
+        while !self.finished.is_empty() && self.settlements < SETTLEMENTS_MAX {
+            let batch: Vec<_> = self.finished.drain(..settle::batch_len(&self.finished)).collect();
+            let (link, monitor) = (self.link, self.monitor);
+            self.settlements += 1;
+            self.calls.push(Box::pin(async move {
+                let blocked = settle::run(link, monitor, &batch, is_output_fifo).await;
+                Event::Settled(batch, blocked)
+            }));
+        }
+    }
+
+    fn receive(&mut self) {
+        let Some(Queues { is_fifo, .. }) = self.queues else { return };
+        let concurrency = self.link.concurrency;
+        let (receives_max, size_max) =
+            if is_fifo { (FIFO_RECEIVES_MAX, 1) } else { (1, BATCH_MAX) };
+        while self.receives.0 < receives_max && self.held_bytes < HELD_BYTES_MAX {
+            let pending = self.waiting.len() + self.receives.1;
+            let free = if self.breaker.is_open() {
+                usize::from(self.breaker.may_probe()).saturating_sub(pending)
+            } else {
+                let unsettled = (4 * concurrency).saturating_sub(self.held.len() + self.receives.1);
+                (2 * concurrency).saturating_sub(pending + self.requests.len()).min(unsettled)
+            };
+            let count = free.min(size_max);
+            if count == 0 {
+                return;
+            }
+            self.receives = (self.receives.0 + 1, self.receives.1 + count);
+            let request = v1::ReceiveRequest {
+                queue: self.link.queue.clone(),
+                max_messages: count as u32,
+                lease_ms: LEASE_MS,
+                wait_ms: WAIT_MS,
+                consumer: self.consumer.clone(),
+                priority: 0,
+            };
+            let admin = self.link.client.admin();
+            self.calls.push(Box::pin(async move {
+                let received = admin.receive(request).await;
+                if received.is_err() {
+                    sleep(RETRY_DELAY).await;
+                }
+                Event::Received(count, received)
+            }));
+        }
+    }
+
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Received(count, received) => {
+                self.receives = (self.receives.0 - 1, self.receives.1 - count);
+                let received = self.monitor.report("receive", received).unwrap_or_default();
+                for message in received.messages {
+                    let headers = message.headers.iter();
+                    let headers = headers
+                        .map(|it| it.name.len() + it.value.as_ref().map_or(0, |it| it.len()));
+                    let key = message.key.as_ref().map_or(0, |key| key.len());
+                    let bytes = key + message.body.len() + headers.sum::<usize>();
+                    self.held_bytes += bytes;
+                    self.held.insert(message.receipt.clone(), bytes);
+                    self.waiting.push_back(message);
+                }
+            }
+            Event::Settled(batch, blocked) => {
+                self.settlements -= 1;
+                for finished in &batch {
+                    self.held_bytes -= self.held.remove(&finished.message.receipt).unwrap_or(0);
+                }
+                let is_handled = |it: &Finished| {
+                    matches!(it.verdict, Some(Verdict::Acknowledge(_) | Verdict::Reject(_)))
+                };
+                // A probe ends only now, so that a failing output also keeps the breaker open.
+                let has_probe = batch.iter().any(|it| it.is_probe && is_handled(it));
+                if let Some(reason) = blocked {
+                    self.breaker.open(has_probe, None);
+                    self.monitor.report(PAUSED, Err::<(), _>(reason));
+                } else if has_probe {
+                    self.breaker.close();
+                    self.monitor.clear(|subject| subject == PAUSED);
+                }
+            }
+            Event::Extended => {}
+        }
+    }
+
+    /// Errors are ignored: if a lease has ended, its message is delivered again.
+    fn extend_leases(&mut self) {
+        let all: Vec<&String> = self.held.keys().collect();
+        for receipts in all.chunks(BATCH_MAX) {
+            let (admin, queue) = (self.link.client.admin(), self.link.queue.clone());
+            let receipts = receipts.iter().map(|it| (*it).clone()).collect();
+            self.calls.push(Box::pin(async move {
+                let extend =
+                    admin.extend(v1::ExtendRequest { queue, receipts, lease_ms: LEASE_MS });
+                let _ = tokio::time::timeout(EXTEND_INTERVAL, extend).await;
+                Event::Extended
+            }));
+        }
+    }
+}
