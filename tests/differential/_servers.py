@@ -97,7 +97,7 @@ def process(command, log: Path, is_ready, environment=None):
 
 
 @contextmanager
-def rabbitmq(folder: Path) -> Iterator[Server]:
+def rabbitmq(folder: Path, plugins=()) -> Iterator[Server]:
     """Starts one node of the `rabbitmq-server` in the directory $RABBITMQ_BIN."""
     first = free_ports(4)
     amqp, management, distribution, mapper = range(first, first + 4)
@@ -111,7 +111,8 @@ def rabbitmq(folder: Path) -> Iterator[Server]:
         "collect_statistics_interval = 1000\n"
     )
     (folder / "rabbitmq-env.conf").write_text("")
-    (folder / "enabled_plugins").write_text("[rabbitmq_management].\n")
+    plugins = ",".join(["rabbitmq_management", *plugins])
+    (folder / "enabled_plugins").write_text(f"[{plugins}].\n")
     environment = path | {
         "HOME": str(folder),
         "ERL_EPMD_ADDRESS": HOST,

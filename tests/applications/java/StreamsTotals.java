@@ -36,7 +36,7 @@ import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.state.KeyValueStore;
 
 /**
- * Kafka Streams with exactly_once_v2 sums sales by shop, through a node kill or a restore.
+ * Kafka Streams with exactly_once_v2 sums sales by shop, through a kill, restore or migration.
  *
  * <p>Each sale has a different amount and yields one total. So the differences between the
  * consecutive totals of each shop must be exactly the amounts.
@@ -46,7 +46,7 @@ final class StreamsTotals {
   private static final int SHOPS = 7;
   private static final int SALES_PER_STEP = 200;
 
-  private final Map<String, Object> servers;
+  private Map<String, Object> servers;
   private long lastAmount;
 
   private StreamsTotals(String addresses) {
@@ -55,7 +55,11 @@ final class StreamsTotals {
 
   public static void main(String[] args) {
     var test = new StreamsTotals(args[0]);
-    Check.run(args[1].equals("kill") ? test::throughKill : test::throughRestore);
+    switch (args[1]) {
+      case "kill" -> Check.run(test::throughKill);
+      case "restore" -> Check.run(test::throughRestore);
+      default -> Check.run(() -> test.throughMigration(args[2]));
+    }
   }
 
   private void throughKill() throws Exception {
@@ -100,6 +104,29 @@ final class StreamsTotals {
     sellDuring(() -> {});
     checkTotals();
     stop(streams);
+  }
+
+  private void throughMigration(String newAddresses) throws Exception {
+    createTopics();
+    var streams = start();
+    sellDuring(() -> {});
+    checkTotals();
+    var running = streams;
+    // The later sales are still unprocessed at the cutover, and the local state is kept.
+    sellDuring(
+        () ->
+            running.close(
+                CloseOptions.groupMembershipOperation(GroupMembershipOperation.LEAVE_GROUP)));
+    Check.request("promote");
+    servers = Map.of("bootstrap.servers", newAddresses);
+
+    // The second start reads a changelog with records of both clusters.
+    for (int start = 0; start < 2; start++) {
+      streams = start();
+      sellDuring(() -> {});
+      Check.equal("the sales", checkTotals(), range(1, lastAmount));
+      stop(streams);
+    }
   }
 
   private void createTopics() throws Exception {

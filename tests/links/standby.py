@@ -1,0 +1,197 @@
+"""Standby links, between two clusters."""
+
+import itertools
+import json
+import random
+import shutil
+import ssl
+import time
+import urllib.request
+
+import confluent_kafka as kafka
+from _harness import KONTIKI, PASSWORD, equal, run
+from _kafka import Clients
+from _links import Cluster, Guide, Link, repeating, same_items, until
+
+
+def file_for(folder, primary, standby, *lines):
+    run(KONTIKI, "key", "generate", folder / "key")
+    own = ["[standby.north]", 'store = "store"', 'key_file = "key"', *lines]
+    return "\n".join(
+        [*own, f"primary = {primary.table()}", f"cluster = {standby.table()}", ""]
+    )
+
+
+def await_backup(link):
+    """Waits until the standby has everything that the primary has now."""
+    started = time.monotonic()
+
+    def is_applied():
+        # The status rounds down.
+        behind = link.status()["behind_seconds"]
+        return behind is not None and behind + 1 < time.monotonic() - started
+
+    try:
+        until("a new backup on the standby", is_applied)
+    except AssertionError as error:
+        raise AssertionError(f"{error}: {link.status()}") from None
+
+
+def check_guide(folder):
+    """Traps 17 and 18, with the permissions that the guide names."""
+    with Cluster(folder / "north", 1, secure=True) as north:
+        north.create_user("standby-link", "alter cluster", "alter access")
+        with Cluster(folder / "south", 1, secure=True) as south:
+            south.create_user("standby-link", "read cluster", "alter access")
+            south.create_user("ann", "read,write any orders*")
+            key = south.json("user create-key ann")
+            south.command("topic", "create", "orders")
+            south.command("produce", "orders", data="first\n")
+            south.command("queue", "create", "jobs")
+            south.command("queue", "send", "jobs", "job")
+            south.command("event", "append", "order-1", "--type=Placed", data="{}")
+            replacements = {'interval = "5m"': 'interval = "2s"\nbehind_max = "1m"'}
+            for name, it in ("north", north), ("south", south):
+                replacements[f"{name}.example.com:9640"] = it.address("client")
+                shutil.copy(it.authority, folder / f"{name}-ca.pem")
+                (folder / f"{name}.password").write_text(PASSWORD)
+            guide = Guide("standby.md", folder, {}, replacements)
+            guide.run("key generate")
+            link = Link(folder, guide.block("[standby.north]"))
+            assert "included" in link.command("run", "--dry-run")
+            with guide, guide.start("link run", "link") as program:
+                until(
+                    "a backup",
+                    lambda: "would lose" in (guide.succeeds("link status") or ""),
+                )
+                tls = ssl.create_default_context(cafile=north.authority)
+                url = f"https://{north.address('http')}/metrics"
+                with urllib.request.urlopen(url, context=tls) as response:
+                    assert (
+                        "\nkontiki_standby_behind_seconds " in response.read().decode()
+                    )
+                north.command("cluster", "health")
+                equal(north.json("topic list"), [])
+                link.refuses("the primary responds", "promote", "--primary-stopped")
+                south.stack.close()
+                link.refuses("pass --primary-stopped", "promote")
+                assert "Promoted the standby" in guide.run("link promote")
+                until(
+                    "the status",
+                    lambda: "promoted" in (guide.succeeds("link status") or ""),
+                )
+        print("".join(f"  link: {it[:250]}\n" for it in program.lines()[1:]), end="")
+
+        secrets = [value for name, value in key.items() if "secret" in name]
+        for user, password in ("ann", PASSWORD), (key["id"], secrets[0]):
+            env = {"KONTIKI_USER": user, "KONTIKI_PASSWORD": password}
+            env |= north.variables() | {"KONTIKI_TLS_CA": str(north.authority)}
+            equal(run(KONTIKI, "consume", "orders", "--until-end", env=env), "first\n")
+        assert "job" in north.command("queue", "receive", "jobs")
+        assert "Placed" in north.command("event", "read", "order-1")
+        north.command("produce", "orders", data="second\n")
+        for file in (folder / "standby-backups").rglob("*"):
+            assert file.is_dir() or secrets[0].encode() not in file.read_bytes(), file
+        assert "read_backup_secrets" in "".join(
+            it.read_text() for it in south.data.glob("*.log")
+        )
+        for log in north.data.glob("*.log"):
+            noise = [it for it in log.read_text().splitlines() if '"INFO"' not in it]
+            print("".join(f"  standby: {it[:250]}\n" for it in noise[:5]), end="")
+
+
+def check_kills(folder):
+    """Trap 14. Each transaction spans two topics and a group, to show a mixed state."""
+    chance = random.Random(1)
+    with Cluster(folder / "north") as north, Cluster(folder / "south") as south:
+        old, new = Clients(south.addresses("kafka")), Clients(north.addresses("kafka"))
+        for topic in "left", "right", "deleted":
+            old.create(topic, 3)
+        old.write("deleted", ["x" * 100_000] * 30)
+        producer, numbers, committed = (
+            old.producer(transactional_id="a"),
+            itertools.count(),
+            [],
+        )
+
+        def write():
+            number = next(numbers)
+            producer.begin_transaction()
+            for topic in "left", "right":
+                producer.produce(topic, b"x" * 20_000, str(number))
+            producer.send_offsets_to_transaction(
+                [kafka.TopicPartition("left", 0, number)], group
+            )
+            producer.commit_transaction()
+            committed.append(number)
+
+        with old.consumer("count") as consumer:
+            group = consumer.consumer_group_metadata()
+        text = file_for(folder, south, north, 'interval = "1s"', 'full_every = "15s"')
+        with Link(folder, text).run() as link:
+            with repeating(write, 0.05):
+                await_backup(link)
+                south.command("topic", "delete", "deleted")
+                south.command("cluster", "add-shards", "--per-node=2")
+                old.create("added", 6)
+                old.write("added", [str(n) for n in range(20)])
+                south.command(
+                    "topic",
+                    "move",
+                    "left",
+                    "--partition=0",
+                    f"--to-shard={len(south.json('cluster describe')['shards']) - 1}",
+                )
+                link.run_second_copy()
+                for _ in range(10):
+                    time.sleep(chance.uniform(0.1, 1.5))
+                    link.restart()
+                south.kill(south.leader_of("left"))
+                await_backup(link)
+                north.kill(north.json("cluster describe")["shards"][1]["leader"])
+                safe = len(committed)
+                await_backup(link)
+                added = old.read("added")
+            south.stack.close()
+            # Both links are still running.
+            link.command("promote", "--primary-stopped")
+        left, right = (
+            sorted(int(it[2]) for it in new.read(topic)) for topic in ("left", "right")
+        )
+        same_items("left", left, committed[: max(safe, len(left))])
+        same_items("right", right, left)
+        equal(new.committed("count", "left"), left[-1])
+        same_items("added", new.read("added"), added)
+        equal(sorted(new.admin.list_topics().topics), ["added", "left", "right"])
+        new.write("left", ["new"], "0")
+        print(f"  {len(left)} of {len(committed)} transactions, all complete")
+
+
+def check_store(folder):
+    """Trap 15: pruning keeps what the standby needs, and a lost store is survived."""
+    with Cluster(folder / "north", 1) as north, Cluster(folder / "south", 1) as south:
+        south.command("topic", "create", "orders", "--partitions=1")
+        text = file_for(folder, south, north, 'interval = "1s"', 'full_every = "1s"')
+        with Link(folder, text).run() as link:
+            for n in range(3):
+                south.command("produce", "orders", data=f"{n}\n")
+                await_backup(link)
+            until("six backups", lambda: link.metric("delivered_total") >= 6)
+            link.stop()
+            assert len(list((folder / "store").iterdir())) <= 4
+            shutil.rmtree(folder / "store")
+            south.command("produce", "orders", data="3\n")
+            await_backup(link.run())
+
+            # An empty cluster at the primary's address must not replace the data.
+            south.stack.close()
+            shutil.rmtree(south.data)
+            with south:
+                link.await_problem("the standby follows cluster")
+            link.stop()
+            shutil.rmtree(folder / "store")
+            link.command("promote", "--primary-stopped")
+        equal(north.command("consume", "orders", "--until-end").split(), list("0123"))
+        with south, Link(folder, text).run() as link:
+            until("the status", lambda: link.status()["state"] == "promoted")
+        equal(json.dumps(north.json("topic list")).count("orders"), 1)
