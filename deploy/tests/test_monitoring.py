@@ -49,7 +49,7 @@ def run(*command: str | Path) -> None:
 def documented() -> set[str]:
     """The names of all series, from the list for people."""
     names = set()
-    rows = (ROOT / "docs/metrics.md").read_text()
+    rows = "".join((ROOT / f"docs/{it}.md").read_text() for it in ["metrics", "links"])
     for name, kind in re.findall(r"^\| `(\w+)` \| (\w+) \|", rows, re.MULTILINE):
         parts = ["_bucket", "_sum", "_count"] if kind == "histogram" else [""]
         names |= {name + part for part in parts}
@@ -67,7 +67,7 @@ def test_every_metric_is_there() -> None:
 
 
 def test_alerts_are_few_and_lead_to_a_runbook() -> None:
-    assert len(ALERTS) <= 26
+    assert len(ALERTS) <= 27
     index = (RUNBOOKS / "README.md").read_text()
     for rule in ALERTS:
         name, severity = rule["alert"], rule["labels"]["severity"]

@@ -192,6 +192,26 @@ backup:
   podSpec: {}
   containerSpec: {}
 
+# A Deployment that runs `kontiki link`: migration from Kafka, webhooks, or a standby.
+link:
+  enabled: false
+  # The link file, in TOML format: --set-file link.file=links.toml
+  file: ""
+  # Name of an existing Secret whose entries appear beside the file: passwords, keys and CAs.
+  secretName: ""
+  # Name of an existing Secret whose keys become environment variables, for a standby's S3 store.
+  envSecretName: ""
+  replicas: 1
+  resources:
+    requests:
+      cpu: 100m
+      memory: 128Mi
+    limits:
+      memory: 1Gi
+  # Additional Kubernetes fields for the link pods and their container, applied after `jobs`.
+  podSpec: {}
+  containerSpec: {}
+
 # Annotations and labels for all pods: nodes, jobs and tests.
 podAnnotations: {}
 podLabels: {}

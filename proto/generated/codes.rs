@@ -20,6 +20,8 @@ pub const STATE_TRANSACTIONS_UNSUPPORTED: u32 = 111;
 pub const STATE_IS_AN_EVENT_STORE: u32 = 112;
 pub const PARTITION_MOVED: u32 = 113;
 pub const STATE_MOVE_NOT_READY: u32 = 114;
+pub const IS_A_MIRROR: u32 = 115;
+pub const NOT_A_MIRROR: u32 = 116;
 pub const STATE_NOT_A_QUEUE: u32 = 150;
 pub const STATE_IS_A_QUEUE: u32 = 151;
 pub const STATE_QUEUE_FULL: u32 = 152;
@@ -184,7 +186,3 @@ pub const SHARDS_STARTING: u32 = 1332;
 pub const SHARD_HALTED: u32 = 1350;
 pub const CONSUMER_DETACHED: u32 = 1360;
 pub const QUEUE_NOT_EMPTY: u32 = 1361;
-/// x
-pub const IS_A_MIRROR: u32 = 115;
-/// x
-pub const NOT_A_MIRROR: u32 = 116;

@@ -53,6 +53,7 @@ class Kafka(ExitStack):
             "transaction.state.log.num.partitions": 3,
             "auto.create.topics.enable": "false",
             "group.initial.rebalance.delay.ms": 0,
+            "log.retention.hours": 720,
             "log.cleaner.backoff.ms": 200,
         }
         if self.tls:

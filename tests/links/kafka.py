@@ -354,14 +354,44 @@ def check_promotion(folder):
                 link.refuses(
                     "nothing was promoted", "promote", "--timeout=3", "--allow-expiry"
                 )
-            output = link.command("promote", "--allow-expiry")
-            assert "group local continues at offset 2" in output, output
+            old.wait(old.admin.delete_consumer_groups(["ahead"]))
+            for group, source_offset in ("ahead", "none"), ("local", 1):
+                reason = f"in Kontiki, but {source_offset} in the source"
+                link.refuses(reason, "promote", "--allow-expiry")
+                cluster.command("group", "delete", group)
+            link.command("promote", "--allow-expiry")
             end = new.bounds("orders")[1]
             old.write("orders", ["too late"])
             link.refuses("the source has newer records", "promote")
         equal(new.bounds("orders")[1], end)
-        equal(new.committed("local", "orders"), 2)
+        equal(new.committed("local", "orders"), 1)
         new.write("orders", ["local"])
+
+
+def check_waves(folder):
+    """A second link also selects a promoted topic. The broker sets the retention."""
+    with Kafka(folder / "kafka") as source, Cluster(folder / "cluster", 1) as cluster:
+        old, new = Clients(source.servers), Clients(cluster.addresses("kafka"))
+        for topic in "first", "second":
+            old.create(topic)
+            old.write(topic, ["1"])
+        first_only = file_for(source, 'topics = ["first"]')
+        with Link(folder, file_for(source), cluster).run() as link:
+            link.await_idle()
+            Link(folder, first_only, cluster).command("promote")
+            old.write("second", ["2"])
+            until("the next record", lambda: new.bounds("second") == (0, 2))
+        old.write("second", ["3"])
+        old.commit("billing", "second", 2)
+        assert "Promoted 2" in Link(folder, file_for(source), cluster).command(
+            "promote"
+        )
+        assert_same(old, new, "first", "second")
+        equal(new.committed("billing", "second"), 2)
+        [configs] = new.wait(
+            new.admin.describe_configs([ConfigResource("topic", "first")])
+        )
+        equal(configs["retention.ms"].value, str(720 * 3_600_000))
 
 
 def check_changed_source(folder):

@@ -231,6 +231,50 @@ def check_outage(folder):
         equal({path for path, _, _ in endpoint.requests}, {"/a"})
 
 
+def check_poison(folder):
+    """With default queue settings, messages that always fail do not stop the others."""
+
+    def respond(_path, _headers, body):
+        return {b"error": 500, b"missing": 404}.get(body.split(b"-")[0], 204)
+
+    with (
+        Cluster(folder / "cluster", 1) as cluster,
+        Endpoint(folder, respond) as endpoint,
+    ):
+        create_queue(cluster, "errors")
+        create_queue(cluster, "missing", "attempts_max=2")
+        send(cluster, "errors", [f"error-{n}" for n in range(7)])
+        send(cluster, "missing", ["missing"])
+        text = "".join(
+            endpoint.table(it, queue=f'"{it}"') for it in ("errors", "missing")
+        )
+        with Link(folder, text, cluster).run() as link:
+            for name in "errors", "missing":
+                link.await_problem("paused", name)
+                send(cluster, name, [str(n) for n in range(50)])
+            until("the good messages", lambda: count(cluster, "errors") == 7)
+            until("a dead letter", lambda: count(cluster, "missing.dead") == 1)
+            link.await_idle("missing")
+            link.await_problem("HTTP status 500", "errors")
+
+
+def check_invalid_outputs(folder):
+    outputs = [b"x" * 5000]
+    with (
+        Cluster(folder / "cluster", 1) as cluster,
+        Endpoint(folder, lambda *_: (200, outputs[0], {})) as endpoint,
+    ):
+        create_queue(cluster, "in", "attempts_max=1")
+        cluster.command("queue", "create", "out", "--set=message_bytes_max=1024")
+        send(cluster, "in", [str(n) for n in range(200)])
+        text = endpoint.table("a", queue='"in"', output_queue='"out"', concurrency=2)
+        with Link(folder, text, cluster).run() as link:
+            link.await_problem("paused: the output was refused")
+            outputs[0] = b"small"
+            link.await_idle()
+        assert count(cluster, "out") > 170
+
+
 def check_slow_endpoint(folder):
     """Trap 4. The request outlasts the link's lease and the queue's."""
 

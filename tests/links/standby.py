@@ -195,3 +195,28 @@ def check_store(folder):
         with south, Link(folder, text).run() as link:
             until("the status", lambda: link.status()["state"] == "promoted")
         equal(json.dumps(north.json("topic list")).count("orders"), 1)
+
+
+def check_unusable_backups(folder):
+    """A new key does not stop the link, and a damaged backup spoils no promotion."""
+    with Cluster(folder / "north", 1) as north:
+        with Cluster(folder / "south", 1) as south:
+            south.command("topic", "create", "orders", "--partitions=1")
+            for n in range(2):
+                (folder / "key").unlink(missing_ok=True)
+                south.command("produce", "orders", data=f"{n}\n")
+                text = file_for(folder, south, north, 'interval = "1s"')
+                with Link(folder, text).run() as link:
+                    await_backup(link)
+                    link.stop()
+            south.command("produce", "orders", data="2\n")
+            flags = "--incremental", f"--key-file={folder}/key"
+            newest = south.json(f"backup create {folder}/store {' '.join(flags)}")[
+                "backup"
+            ]
+        damaged = list((folder / "store" / newest).glob("shard-*/*"))
+        assert damaged
+        for file in damaged:
+            file.write_bytes(file.read_bytes()[:-1])
+        assert "is unusable" in link.command("promote", "--primary-stopped")
+        equal(north.command("consume", "orders", "--until-end").split(), ["0", "1"])

@@ -73,7 +73,7 @@ pub async fn catch_up(
     let mut base_id = state.backup.as_ref().map(|it| it.backup_id.clone()).unwrap_or_default();
     if let Some(current) = state.backup.as_ref().filter(|_| !is_complete(&state)) {
         match follower.apply(current).await {
-            Err(error @ (Error::NotFound(_) | Error::Corrupt(_))) if newest.is_some() => {
+            Err(error) if newest.is_some() && is_unusable(&error) => {
                 tracing::warn!(%error, "cannot finish a backup; applying a newer one in full");
                 base_id.clear();
             }
@@ -125,6 +125,15 @@ async fn follow(
     }
 }
 
+/// Whether an error shows that a backup cannot be applied, however often that is tried.
+fn is_unusable(error: &Error) -> bool {
+    match error {
+        Error::NotFound(_) | Error::Corrupt(_) | Error::Key(_) => true,
+        Error::Cluster(error) => error.kind == v1::ErrorKind::Invalid,
+        Error::Target(_) | Error::Store { .. } | Error::Interrupted => false,
+    }
+}
+
 struct Follower<'a> {
     standby: &'a Admin,
     target: &'a Target,
@@ -144,10 +153,10 @@ impl Follower<'_> {
     async fn apply(&self, backup: &latest::StandbyBackup) -> Result<(), Error> {
         let next = Reader::open(self.target, Some(self.name_of(&backup.backup_id)?)).await?;
         let level = next.manifest.feature_level;
-        // Planned first, so that an unreadable backup leaves the previous one promotable.
+        // Planned and read first, so that an unreadable backup leaves the previous one promotable.
         let mut plans = self.plan(backup, &next).await;
         let mut backup = backup.clone();
-        if matches!(plans, Err(Error::NotFound(_) | Error::Corrupt(_))) {
+        if plans.as_ref().is_err_and(is_unusable) {
             let mut in_full = backup.clone();
             in_full.base_id.clear();
             let current = describe(self.standby).await?.backup;
@@ -155,14 +164,24 @@ impl Follower<'_> {
                 (plans, backup) = (self.plan(&in_full, &next).await, in_full);
             }
         }
-        let mut plans = plans?;
+        let (mut plans, before) = (plans?, describe(self.standby).await?);
+        if is_complete(&before) {
+            for (shard, changes) in next.manifest.shards.iter().zip(&plans) {
+                let mut parts = PartReader::new(&next, shard);
+                for change in changes {
+                    let Some(part) = change.part else { continue };
+                    parts.read(part).await?;
+                }
+            }
+        }
         let mut progress = follow(self.standby, &backup, level).await?;
         // Another link may have begun this backup with another base.
         let decided = describe(self.standby).await?.backup;
-        let is_other = |it: &latest::StandbyBackup| {
-            it.backup_id == backup.backup_id && it.base_id != backup.base_id
+        let Some(decided) = decided.filter(|it| it.backup_id == backup.backup_id) else {
+            // It has finished this backup. Parts with other numbers would damage a shard.
+            return Ok(());
         };
-        if let Some(decided) = decided.filter(is_other) {
+        if decided.base_id != backup.base_id {
             plans = self.plan(&decided, &next).await?;
         }
         let mut uploads = Vec::new();

@@ -68,7 +68,9 @@ struct Selection {
 
 /// The destination's mirrors that a link selects, and the destination's time.
 struct Mirrors {
+    /// Those that are not promoted.
     all: BTreeMap<String, latest::Mirror>,
+    promoted: BTreeMap<String, latest::Mirror>,
     time_ms: i64,
 }
 
@@ -90,8 +92,9 @@ fn matches(pattern: &str, name: &str) -> bool {
 }
 
 impl Mirrors {
-    fn has_promoted(&self) -> bool {
-        self.all.values().any(|mirror| mirror.promoted)
+    /// Whether the migration has ended. Another link may have promoted only some of the topics.
+    fn is_done(&self, cluster: &Cluster) -> bool {
+        !self.promoted.is_empty() && self.all.is_empty() && cluster.topics.is_empty()
     }
 }
 
@@ -104,7 +107,7 @@ impl Migration {
         stopped(stop).await;
     }
 
-    /// Copies everything until a mirror is promoted.
+    /// Copies everything until all mirrors are promoted.
     async fn copy(self: &Arc<Self>, monitor: &Arc<Monitor>) {
         let copier = Arc::new(Copier::new(Arc::clone(self), Arc::clone(monitor)));
         let (publish, cluster) = watch::channel(None);
@@ -113,7 +116,7 @@ impl Migration {
             loop {
                 let round = async {
                     let (cluster, mirrors) = self.describe().await?;
-                    if mirrors.has_promoted() {
+                    if mirrors.is_done(&cluster) {
                         return Ok(true);
                     }
                     let ready = sync.run(self, monitor, &cluster, &mirrors).await?;
@@ -174,41 +177,44 @@ impl Migration {
         }
     }
 
-    /// Returns the source's selected topics, and the mirrors of that cluster.
+    /// Returns the source's selected topics that are not promoted, and the mirrors of that cluster.
     async fn describe(&self) -> Result<(Cluster, Mirrors), Error> {
-        let cluster = self.source.cluster(&self.topics).await?;
+        let mut cluster = self.source.cluster(&self.topics).await?;
         let mirrors = self.mirrors(Some(&cluster.id)).await?;
+        cluster.topics.retain(|name, _| !mirrors.promoted.contains_key(name));
         Ok((cluster, mirrors))
     }
 
     /// Returns the selected mirrors of one source cluster, or of all.
     async fn mirrors(&self, cluster_id: Option<&str>) -> Result<Mirrors, Error> {
-        let (mut all, mut request) = (BTreeMap::new(), latest::ListMirrorsRequest::default());
+        let (mut all, mut promoted) = (BTreeMap::new(), BTreeMap::new());
+        let mut request = latest::ListMirrorsRequest::default();
         loop {
             let page = self.destination.latest().list_mirrors(request.clone()).await?;
             for mirror in page.mirrors {
                 request.after.clone_from(&mirror.topic);
                 let is_own = cluster_id.is_none_or(|id| source::cluster_of(&mirror.source) == id);
                 if is_own && self.topics.contains(&mirror.topic) {
-                    all.insert(mirror.topic.clone(), mirror);
+                    let kind = if mirror.promoted { &mut promoted } else { &mut all };
+                    kind.insert(mirror.topic.clone(), mirror);
                 }
             }
             if !page.more {
-                return Ok(Mirrors { all, time_ms: page.time_ms });
+                return Ok(Mirrors { all, promoted, time_ms: page.time_ms });
             }
         }
     }
 
     /// Records the number of offsets that the mirrors lack.
     pub(crate) async fn measure(&self, monitor: &Monitor) -> Result<(), Error> {
-        if self.mirrors(None).await?.all.values().map(|it| it.promoted).min() == Some(true) {
+        if self.mirrors(None).await?.is_done(&Cluster::default()) {
             monitor.set_promoted();
             return Ok(());
         }
         let (cluster, mirrors) = self.describe().await?;
         let starts = self.source.all_offsets(&cluster, Bound::Start).await?;
         let ends = self.source.all_offsets(&cluster, Bound::End).await?;
-        let copied = self.mirror_ends(&mirrors).await?;
+        let copied = self.mirror_ends(mirrors.all.keys()).await?;
         let lacking = ends.iter().map(|(key, end)| {
             end.saturating_sub(*copied.get(key).max(starts.get(key)).unwrap_or(&0))
         });

@@ -1,7 +1,7 @@
 //! `kontiki link`: a client process that connects a cluster to other systems.
 //!
 //! A link keeps no state of its own. It reads, writes durably, and only then advances, and each
-//! write is conditional. It can therefore be killed at any time, and several copies can run at once.
+//! write is conditional. It can thus be killed at any time, and several copies can run at once.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -58,9 +58,9 @@ enum Kind {
 /// One line of a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// What the line is about, such as `topic orders`.
+    /// The object, such as `topic orders`.
     pub subject: String,
-    /// What the link would do with it.
+    /// The link's treatment of it.
     pub outcome: Outcome,
     /// The amount, or the reason.
     pub detail: String,

@@ -38,7 +38,7 @@ pub struct Status {
     pub state: State,
     /// The messages or offsets that remain to be delivered or copied, if that is known.
     pub backlog: Option<u64>,
-    /// The time since the link last caught up. For a standby, the writes that a failover would lose.
+    /// The time since the link last caught up. A failover to a standby would lose these writes.
     pub behind_seconds: Option<u64>,
     /// The link's setting `behind_max`.
     pub behind_limit_seconds: u64,

@@ -12,7 +12,8 @@ mod dispatch;
 mod endpoint;
 mod settle;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use kontiki_client::{Client, v1};
@@ -26,8 +27,10 @@ use crate::{Error, Finding, Outcome, now_ms};
 
 /// Interval at which the queue's settings and backlog are read.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The subject of the problem that has paused a link.
+/// The subjects of the problems that have paused a link, or failed an attempt or a settlement.
 const PAUSED: &str = "paused";
+const DELIVERY: &str = "delivery";
+const SETTLE: &str = "settle";
 /// The settings of a feed's queue, besides its dead-letter queue. A full queue pauses the feed, so
 /// the backlog stays in the topic.
 const FEED_QUEUE_SETTINGS: [(&str, &str); 6] = [
@@ -56,6 +59,35 @@ struct Feed {
     pattern: String,
     is_from_earliest: bool,
     is_ordered: bool,
+    progress: Mutex<FeedProgress>,
+}
+
+/// Measures a feed's delay without the records' timestamps, which their producers choose.
+#[derive(Default)]
+struct FeedProgress {
+    /// All records from before this time are in the queue.
+    copied_ms: Option<i64>,
+    /// A later time, and the end offsets of the partitions that had unread records then.
+    next: (i64, BTreeMap<(String, u32), u64>),
+}
+
+impl FeedProgress {
+    /// Returns the time before which all records are in the queue, if it is known.
+    fn update(&mut self, time_ms: i64, partitions: &[v1::FeedPartition]) -> Option<i64> {
+        let key = |it: &v1::FeedPartition| (it.topic.clone(), it.partition);
+        let unread = || partitions.iter().filter(|it| unread(it) > 0);
+        let (next_ms, ends) = &self.next;
+        if unread().all(|it| ends.get(&key(it)).is_none_or(|end| it.offset >= *end)) {
+            let reached = if unread().next().is_none() { time_ms } else { *next_ms };
+            self.copied_ms = Some(reached).filter(|time_ms| *time_ms > 0);
+            self.next = (time_ms, unread().map(|it| (key(it), it.end_offset)).collect());
+        }
+        self.copied_ms
+    }
+}
+
+fn unread(partition: &v1::FeedPartition) -> u64 {
+    partition.lag.unwrap_or(partition.end_offset.saturating_sub(partition.offset))
 }
 
 /// The destination of the responses' bodies.
@@ -169,32 +201,32 @@ impl Push {
 
     /// Records the backlog, and the time before which all messages were delivered.
     pub(crate) async fn measure(&self, monitor: &Monitor) -> Result<(), Error> {
-        let (started_ms, mut unread, mut paused) = (now_ms(), 0, Ok(()));
-        if self.feed.is_some() {
+        let (mut caught_up_ms, mut partitions) = (Some(now_ms()), Vec::new());
+        if let Some(feed) = &self.feed {
             let mut request = v1::DescribeFeedRequest::default();
             request.subscription.clone_from(&self.queue);
-            for it in self.client.admin().describe_feed(request).await?.partitions {
-                unread += it.lag.unwrap_or(it.end_offset.saturating_sub(it.offset));
-                if !it.error.is_empty() {
-                    paused = Err(format!("{}/{}: {}", it.topic, it.partition, it.error));
-                }
-            }
+            let started_ms = now_ms();
+            partitions = self.client.admin().describe_feed(request).await?.partitions;
+            let mut progress = feed.progress.lock().unwrap_or_else(PoisonError::into_inner);
+            caught_up_ms = progress.update(started_ms, &partitions);
         }
         let queue = self.describe(&self.queue).await?;
-        let backlog = unread + queue.available + queue.leased + queue.scheduled;
+        let queued = queue.available + queue.leased + queue.scheduled;
+        let backlog = queued + partitions.iter().map(unread).sum::<u64>();
         monitor.set_backlog(backlog);
         // A full queue only shows that the endpoint is slower than the topic.
-        let is_flowing = queue.available + queue.leased > 0;
-        monitor
-            .report("feed", paused.or_else(|error| if is_flowing { Ok(()) } else { Err(error) }));
-        if backlog == 0 {
-            // Nothing is left to probe the endpoint with.
-            monitor.clear(|subject| subject == PAUSED);
+        let length_max = queue.settings.get("length_max").and_then(|it| it.parse::<u64>().ok());
+        let is_full = length_max.is_some_and(|limit| limit > 0 && queued >= limit / 2);
+        let paused = partitions.iter().find(|it| !it.error.is_empty() && !is_full);
+        let paused = paused.map(|it| format!("{}/{}: {}", it.topic, it.partition, it.error));
+        monitor.report("feed", paused.map_or(Ok(()), Err));
+        // Nothing is left with which a success could end these problems.
+        monitor.clear(|subject| backlog == 0 && [PAUSED, DELIVERY, SETTLE].contains(&subject));
+        if queue.available > 0 || monitor.has_problem(PAUSED) {
+            caught_up_ms = caught_up_ms.min(Some(queue.oldest_ms).filter(|time_ms| *time_ms > 0));
         }
-        if unread + queue.available == 0 && !monitor.has_problem(PAUSED) {
-            monitor.set_caught_up(started_ms);
-        } else if queue.oldest_ms > 0 {
-            monitor.set_caught_up(queue.oldest_ms.max(monitor.caught_up_ms().unwrap_or(0)));
+        if let Some(time_ms) = caught_up_ms.max(monitor.caught_up_ms()) {
+            monitor.set_caught_up(time_ms);
         }
         Ok(())
     }
@@ -212,5 +244,28 @@ impl Push {
             }
         };
         Ok(vec![Finding::new(subject, Outcome::Included, detail)])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_feed_is_as_far_behind_as_its_slowest_partition() {
+        let mut progress = FeedProgress::default();
+        let mut update = |time_ms, offsets: [(u64, u64); 2]| {
+            let partitions = (0..).zip(offsets).map(|(number, (offset, end))| {
+                let mut it = v1::FeedPartition::default();
+                (it.partition, it.offset, it.end_offset) = (number, offset, end);
+                it
+            });
+            progress.update(time_ms, &Vec::from_iter(partitions))
+        };
+        assert_eq!(update(1, [(0, 5), (0, 5)]), None);
+        assert_eq!(update(2, [(5, 9), (5, 9)]), Some(1));
+        assert_eq!(update(3, [(90, 99), (8, 9)]), Some(1));
+        assert_eq!(update(4, [(90, 99), (9, 9)]), Some(2));
+        assert_eq!(update(5, [(99, 99), (9, 9)]), Some(5));
     }
 }

@@ -57,6 +57,10 @@ struct Schedule {
     /// The start and the manifest of the last one.
     last: Option<(Instant, Manifest)>,
     needs_full: bool,
+    /// The number of them since the standby last caught up.
+    unapplied: u32,
+    /// Whether all shards are known to have finished a promotion.
+    is_finished: bool,
 }
 
 impl Section {
@@ -121,22 +125,33 @@ impl Standby {
     ) -> Result<(), Error> {
         let state = self.measure(monitor).await?;
         if state.promoted {
+            if !schedule.is_finished {
+                // The command may have been interrupted before it reached the data shards.
+                standby::promote(&self.standby, &state.backup.unwrap_or_default()).await?;
+                schedule.is_finished = true;
+            }
             return Ok(());
         }
+        // Backups that cannot be applied are not pruned, and would fill the store.
+        let interval = self.interval * (1 << schedule.unapplied.saturating_sub(2).min(6));
         let (target, mut created) = (self.target(true)?, None);
         let is_old = |time_ms| u128::from(now_ms().abs_diff(time_ms)) >= self.interval.as_millis();
         // The standby's time lets several links share the work.
         let is_due = state.backup.as_ref().is_none_or(|current| is_old(current.time_ms))
-            && schedule.last.as_ref().is_none_or(|(at, _)| at.elapsed() >= self.interval);
+            && schedule.last.as_ref().is_none_or(|(at, _)| at.elapsed() >= interval);
         if is_due {
             let result = self.back_up(&state, &target, stop, schedule).await;
             created = monitor.report("primary", result);
+            schedule.unapplied += u32::from(created.is_some());
         }
         let (last, current) = (schedule.last.as_ref().map(|it| &it.1), state.backup.as_ref());
         let primary = current.map(|it| &it.cluster_id).or(last.map(|it| &it.cluster_id));
         let is_behind =
             !standby::is_complete(&state) || last.map(|it| it.time_ms) > state.complete_ms;
-        let Some(primary) = primary.filter(|_| is_behind) else { return Ok(()) };
+        let Some(primary) = primary.filter(|_| is_behind) else {
+            schedule.unapplied = 0;
+            return Ok(());
+        };
         let applied = self.catch_up(monitor, stop, &target, primary).await;
         // The next incremental backup would use the same damaged files.
         schedule.needs_full = matches!(
@@ -144,6 +159,7 @@ impl Standby {
             Err(Error::Backup(BackupError::Corrupt(_) | BackupError::NotFound(_)))
         );
         let complete_ms = applied?;
+        schedule.unapplied = 0;
         // The standby needs no backup that is older than its last complete one.
         if let Some(created) = created.filter(|it| Some(it.manifest.time_ms) <= complete_ms) {
             let errors = kontiki_archive::prune(&target, &created, KEEP).await.errors;
@@ -292,7 +308,7 @@ impl Standby {
         let responds = async {
             tokio::select! {
                 result = Box::pin(primary) => result.as_ref().map_or_else(is_from_node, |_| true),
-                result = trouble.wait_for(|it| it.as_ref().is_some_and(is_from_node)) => result.is_ok(),
+                it = trouble.wait_for(|it| it.as_ref().is_some_and(is_from_node)) => it.is_ok(),
             }
         };
         let problem = if timeout(PRIMARY_TIMEOUT, responds).await == Ok(true) {

@@ -585,6 +585,39 @@ tests:
           - {exp_labels: {severity: warning, namespace: unknown}, exp_annotations: *backup}
           - {exp_labels: {severity: warning, namespace: old}, exp_annotations: *backup}
 
+  # The link `shared` has two copies, of which one works.
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_link_behind_seconds{link="slow", instance="a"}', values: 0+60x30}
+      - {series: 'kontiki_link_behind_seconds{link="failing", instance="a"}', values: 0x30}
+      - {series: 'kontiki_link_behind_seconds{link="shared", instance="a"}', values: 0x30}
+      - {series: 'kontiki_link_behind_seconds{link="shared", instance="b"}', values: 0x30}
+      - {series: 'kontiki_link_behind_limit_seconds{link="slow", instance="a"}', values: 600x30}
+      - {series: 'kontiki_link_behind_limit_seconds{link="failing", instance="a"}', values: 600x30}
+      - {series: 'kontiki_link_behind_limit_seconds{link="shared", instance="a"}', values: 600x30}
+      - {series: 'kontiki_link_behind_limit_seconds{link="shared", instance="b"}', values: 600x30}
+      - {series: 'kontiki_link_problems{link="slow", instance="a"}', values: 0x30}
+      - {series: 'kontiki_link_problems{link="failing", instance="a"}', values: 1x2 0x8 1x20}
+      - {series: 'kontiki_link_problems{link="shared", instance="a"}', values: 1x30}
+      - {series: 'kontiki_link_problems{link="shared", instance="b"}', values: 0x30}
+      - {series: 'kontiki_standby_behind_seconds{namespace="standby", instance="a"}', values: 0+60x30}
+      - {series: 'kontiki_standby_behind_limit_seconds{namespace="standby", instance="a"}', values: 600x30}
+      - {series: 'kontiki_standby_behind_seconds{namespace="primary", instance="a"}', values: 0x30}
+      - {series: 'kontiki_standby_behind_limit_seconds{namespace="primary", instance="a"}', values: 0x30}
+      - {series: 'up{job="kontiki-link", instance="c"}', values: 1x10 0x20}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: KontikiLinkBehind, exp_alerts: []}
+      - eval_time: 20m
+        alertname: KontikiLinkBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, link: slow}
+            exp_annotations: {summary: "Link slow is behind, failing or stopped", runbook_url: docs/runbooks/links.md}
+          - exp_labels: {severity: warning, link: failing}
+            exp_annotations: {summary: "Link failing is behind, failing or stopped", runbook_url: docs/runbooks/links.md}
+          - exp_labels: {severity: warning, namespace: standby}
+            exp_annotations: &link {summary: "A link is behind, failing or stopped", runbook_url: docs/runbooks/links.md}
+          - {exp_labels: {severity: warning, job: kontiki-link}, exp_annotations: *link}
+
   # The node `good` has a few failures, which then stop.
   - interval: 1m
     input_series:

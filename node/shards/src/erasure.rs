@@ -51,7 +51,7 @@ pub(crate) async fn run(node: &Arc<Node>) {
     loop {
         sleep(Duration::from_millis(PAUSE_MS.max(rows).min(quarter_ms))).await;
         let mut pass = Pass { delay_ms, known: trimmed, ..Pass::default() };
-        for replica in node.led_shards() {
+        for replica in node.maintained_shards() {
             let outcome = while_leader(&replica, Box::pin(pass.scan_shard(node, &replica))).await;
             if let Some(Err(error)) = outcome {
                 tracing::debug!(shard = %replica.id(), %error, "erasure interrupted; retrying");

@@ -13,14 +13,27 @@ use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use crate::node::{Node, is_ready_leader};
 
 impl Node {
-    /// Runs `work` for each data shard that this node leads, one at a time, under [`while_leader`].
+    /// Returns the data shards that this node leads, except those that are being restored. Their
+    /// rows are incomplete, and on a standby they stay so for months.
+    #[must_use]
+    pub fn maintained_shards(&self) -> Vec<Shard> {
+        let mut shards = self.led_shards();
+        shards.retain(|shard| {
+            let (view, space) = shard.view();
+            // The caller's own reads handle a storage error.
+            !kontiki_state::shard::is_restoring(view.as_ref(), space).unwrap_or(false)
+        });
+        shards
+    }
+
+    /// Runs `work` for each of the [`Node::maintained_shards`] in turn, under [`while_leader`].
     /// Returns the outputs of the work that was not canceled.
     pub async fn for_each_led_shard<T, F: Future<Output = T> + Send>(
         &self,
         work: impl Fn(Shard) -> F,
     ) -> BTreeMap<ShardId, T> {
         let mut outputs = BTreeMap::new();
-        for shard in self.led_shards() {
+        for shard in self.maintained_shards() {
             let output = while_leader(&shard, Box::pin(work(shard.clone()))).await;
             outputs.extend(output.map(|output| (shard.id(), output)));
         }

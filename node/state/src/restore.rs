@@ -88,8 +88,8 @@ pub enum RestoreCommand {
         #[n(1)]
         standby: Standby,
     },
-    /// Like `Part`, for a standby: makes a key range of a data shard equal to the rows. If the range
-    /// has many rows, it only deletes some, and must be repeated until the part is counted. The
+    /// Like `Part`, for a standby: makes a key range of a data shard equal to the rows. If it has
+    /// many rows, only some are deleted, and this must be repeated until the part is counted. The
     /// catalog ignores the range, because it gets all its rows from each backup.
     #[n(5)]
     Replace {

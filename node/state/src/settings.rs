@@ -110,8 +110,8 @@ pub struct Settings {
     /// their limits from the [`KafkaConfigs`] `segment.ms` and `segment.bytes`.
     #[cbor(n(18), with = "crate::codec::unset", has_nil)]
     pub compaction_spares_recent: bool,
-    /// Whether the topic is a [mirror](Overrides::mirror) that is not promoted. It then gets records
-    /// only from its source, and removes them only when the source does.
+    /// Whether the topic is a [mirror](Overrides::mirror) that is not promoted. It then gets
+    /// records only from its source, and removes them only when the source does.
     #[cbor(n(19), with = "crate::codec::unset", has_nil)]
     pub is_mirror: bool,
 }
@@ -155,6 +155,11 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// Whether compaction runs. A mirror keeps every record that its source may still have.
+    pub fn is_compacted(&self) -> bool {
+        self.cleanup_policy.compacts() && !self.is_mirror
+    }
+
     /// Checks every setting against its bounds.
     ///
     /// # Errors

@@ -7,12 +7,12 @@ use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
-use kontiki_client::latest;
+use kontiki_client::{latest, v1};
 use tokio::time::Instant;
 
 use super::connection::check;
 use super::source::Cluster;
-use super::{CONCURRENCY, Migration, Mirrors, PartitionKey};
+use super::{CONCURRENCY, Migration, Mirrors, Offsets, PartitionKey};
 use crate::Error;
 
 /// Unchanged offsets are copied again after this time, so that their group does not expire.
@@ -47,9 +47,6 @@ impl OffsetCopier {
         cluster: &Cluster,
     ) -> Result<Groups, Error> {
         let mirrors = link.mirrors(Some(&cluster.id)).await?;
-        if mirrors.has_promoted() {
-            return Ok(Groups::new());
-        }
         let groups = link.groups(cluster).await?;
         if self.mirrors != mirrors.all {
             *self = Self { copied: BTreeMap::new(), mirrors: mirrors.all.clone() };
@@ -130,6 +127,56 @@ impl Migration {
             }
         }
         Ok((name, group))
+    }
+
+    /// Fails if a group would not continue where it stopped in the source. A copy replaces no
+    /// offset that the group has committed in Kontiki, and deletes none.
+    pub(super) async fn check_offsets(&self, groups: &Groups, ends: &Offsets) -> Result<(), Error> {
+        let mut request = v1::ListGroupsRequest::default();
+        loop {
+            let page = self.destination.list_groups(request.clone()).await?;
+            if !page.silent_shards.is_empty() {
+                return Err(Error::Unavailable("not all groups can be listed".to_owned()));
+            }
+            for v1::ListedGroup { group, .. } in page.groups {
+                if self.groups.contains(&group) {
+                    Box::pin(self.check_group(&group, groups.get(&group), ends)).await?;
+                }
+                request.after = group;
+            }
+            if !page.more {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn check_group(
+        &self,
+        name: &str,
+        source: Option<&Group>,
+        ends: &Offsets,
+    ) -> Result<(), Error> {
+        let mut request = v1::DescribeGroupRequest { group: name.to_owned(), after: None };
+        loop {
+            let page = self.destination.describe_group(request.clone()).await?;
+            for v1::GroupLag { topic, partition, offset, .. } in page.offsets {
+                let key = (topic.clone(), partition);
+                let theirs = source.and_then(|it| it.offsets.get(&key)).map(|(at, _)| at);
+                if ends.get(&key).is_some_and(|end| theirs.min(Some(end)) != Some(&offset)) {
+                    let theirs = theirs.map_or("none".to_owned(), u64::to_string);
+                    return Err(Error::Conflict(format!(
+                        "nothing was promoted: group {name} has offset {offset} of \
+                         {topic}/{partition} in Kontiki, but {theirs} in the source: run `kontiki \
+                         group delete` to use the source's offsets, or add it to exclude_groups to \
+                         keep Kontiki's"
+                    )));
+                }
+                request.after = Some(v1::TopicPartition { topic, partition });
+            }
+            if !page.more {
+                return Ok(());
+            }
+        }
     }
 
     /// Returns whether the mirrors have reached all offsets of the group.

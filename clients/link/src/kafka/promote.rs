@@ -44,16 +44,17 @@ impl Migration {
         let deadline = Instant::now() + options.timeout;
         // The command copies too, so that it needs no running link.
         let prepared = tokio::select! {
-            // An earlier command has passed all checks, and promoted some mirrors.
-            () = Box::pin(self.copy(&monitor)) => None,
-            prepared = Box::pin(self.wait_until_ready(&monitor, options, deadline, notice)) => prepared?,
+            // An earlier command has promoted all mirrors.
+            () = Box::pin(self.copy(&monitor)) => Offsets::new(),
+            ends = Box::pin(self.wait_until_ready(&monitor, options, deadline, notice)) => ends?,
         };
-        let (cluster, mirrors) = self.describe().await?;
-        let ends = match &prepared {
-            Some(snapshot) => snapshot.ends.clone(),
-            None => self.mirror_ends(&mirrors).await?,
-        };
-        self.promote_all(&mirrors).await?;
+        let cluster = self.source.cluster(&self.topics).await?;
+        let mut mirrors = self.mirrors(Some(&cluster.id)).await?;
+        // The link may have created a mirror since the checks.
+        mirrors.all.retain(|name, _| prepared.contains_key(&(name.clone(), 0)));
+        let mut ends = self.mirror_ends(mirrors.promoted.keys()).await?;
+        ends.extend(prepared);
+        let count = self.promote_all(&mirrors).await?;
         let after = self.source.all_offsets(&cluster, Bound::End).await?;
         if let Some(((topic, number), _)) =
             after.iter().find(|(key, end)| **end > ends.get(key).copied().unwrap_or(0))
@@ -63,31 +64,29 @@ impl Migration {
                  stop its producers, and copy those records yourself"
             )));
         }
-        if let Some(Snapshot { groups, .. }) = &prepared {
-            Box::pin(self.warn_of_other_offsets(groups, &ends, notice)).await?;
-        }
-        Ok(format!(
-            "Promoted {} topics; start the applications with Kontiki's addresses",
-            mirrors.all.len()
-        ))
+        Ok(format!("Promoted {count} topics; start the applications with Kontiki's addresses"))
     }
 
     async fn promote_without_source(&self) -> Result<String, Error> {
         let mirrors = self.mirrors(None).await?;
-        let waiting = mirrors.all.values().filter(|it| !it.promoted && !it.source.is_empty());
+        let waiting = mirrors.all.values().filter(|it| !it.source.is_empty());
         if BTreeSet::from_iter(waiting.map(|it| cluster_of(&it.source))).len() > 1 {
             let text = "the selected mirrors have several sources: list this link's in topics";
             return Err(Error::Conflict(text.to_owned()));
         }
-        self.promote_all(&mirrors).await?;
-        Ok(format!("Promoted {} topics without reading the source", mirrors.all.len()))
+        Ok(format!(
+            "Promoted {} topics without reading the source",
+            self.promote_all(&mirrors).await?
+        ))
     }
 
-    async fn promote_all(&self, mirrors: &Mirrors) -> Result<(), Error> {
-        if mirrors.all.is_empty() {
+    /// Returns the number of topics. Promoting one again waits until all its partitions know of it.
+    async fn promote_all(&self, mirrors: &Mirrors) -> Result<usize, Error> {
+        let names = Vec::from_iter(mirrors.all.keys().chain(mirrors.promoted.keys()));
+        if names.is_empty() {
             return Err(Error::Conflict("the link has no mirrors: check its topics".to_owned()));
         }
-        let promotions = mirrors.all.keys().map(|topic| async move {
+        let promotions = names.iter().map(|&topic| async move {
             let mut request = latest::PromoteMirrorRequest::default();
             request.topic.clone_from(topic);
             self.destination.latest().promote_mirror(request).await.map(drop)
@@ -100,19 +99,20 @@ impl Migration {
                 None => Ok(()),
             }
         };
-        Box::pin(promoted)
-            .await
-            .or_else(|error| not_ready(format!("{error}; repeat the command to finish")))
+        match Box::pin(promoted).await {
+            Ok(()) => Ok(names.len()),
+            Err(error) => not_ready(format!("{error}; repeat the command to finish")),
+        }
     }
 
-    /// Returns `None` if a mirror is already promoted.
+    /// Returns the log ends of the mirrors that can be promoted.
     async fn wait_until_ready(
         self: &Arc<Self>,
         monitor: &Monitor,
         options: &Promotion,
         deadline: Instant,
         notice: Notice<'_>,
-    ) -> Result<Option<Snapshot>, Error> {
+    ) -> Result<Offsets, Error> {
         let (mut schemas, mut last_reason) = (SchemaCopier::default(), String::new());
         loop {
             let reason = match Box::pin(self.prepare(options, &mut schemas)).await {
@@ -137,10 +137,10 @@ impl Migration {
         self: &Arc<Self>,
         options: &Promotion,
         schemas: &mut SchemaCopier,
-    ) -> Result<Option<Snapshot>, Error> {
+    ) -> Result<Offsets, Error> {
         let (cluster, mirrors) = self.describe().await?;
-        if mirrors.has_promoted() {
-            return Ok(None);
+        if mirrors.is_done(&cluster) {
+            return Ok(Offsets::new());
         }
         let quiet_until = Instant::now() + QUIET_TIME;
         let before = Box::pin(self.snapshot(&cluster, &mirrors, options)).await?;
@@ -170,7 +170,8 @@ impl Migration {
                 "the source still changes: stop its producers and consumers".to_owned(),
             );
         }
-        Ok(Some(after))
+        Box::pin(self.check_offsets(&after.groups, &after.ends)).await?;
+        Ok(after.ends)
     }
 
     /// Fails unless the mirrors have all records of the source, and nothing is in progress there.
@@ -192,7 +193,7 @@ impl Migration {
                 "{topic}/{number} has an open transaction: let it end or time out"
             ));
         }
-        let copied = self.mirror_ends(mirrors).await?;
+        let copied = self.mirror_ends(mirrors.all.keys()).await?;
         for (key @ (topic, number), end) in &ends {
             let is_current = mirrors.all.get(topic).map(|it| &it.source)
                 == cluster.topics.get(topic).map(|it| &it.source);
@@ -250,7 +251,7 @@ impl Migration {
         let (recent, failure) = Box::pin(self.source.offsets(cluster, oldest)).await;
         failure.map_or(Ok(()), Err)?;
         for v1::DescribeTopicResponse { topic, partitions, .. } in
-            self.describe_mirrors(mirrors).await?
+            self.describe_mirrors(mirrors.all.keys()).await?
         {
             for (number, it) in (0..).zip(partitions) {
                 let (key, start, end) =
@@ -274,41 +275,6 @@ impl Migration {
                              up, raise the topic's retention in the source, or pass --allow-expiry"
                         )));
                     }
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// A copy never replaces an offset that the group has committed in Kontiki.
-    async fn warn_of_other_offsets(
-        &self,
-        groups: &Groups,
-        ends: &Offsets,
-        notice: Notice<'_>,
-    ) -> Result<(), Error> {
-        for (name, group) in groups {
-            let mut request = v1::DescribeGroupRequest { group: name.clone(), after: None };
-            loop {
-                let page = self.destination.describe_group(request.clone()).await?;
-                for v1::GroupLag { topic, partition, offset, .. } in page.offsets {
-                    let key = (topic.clone(), partition);
-                    let source = group
-                        .offsets
-                        .get(&key)
-                        .map(|(offset, _)| *offset)
-                        .min(ends.get(&key).copied());
-                    if let Some(source) = source.filter(|source| *source != offset) {
-                        notice(&format!(
-                            "warning: group {name} continues at offset {offset} of \
-                             {topic}/{partition}, which it committed in Kontiki, and not at the \
-                             source's {source}: see `kontiki group reset`"
-                        ));
-                    }
-                    request.after = Some(v1::TopicPartition { topic, partition });
-                }
-                if !page.more {
-                    break;
                 }
             }
         }

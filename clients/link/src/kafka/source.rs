@@ -23,6 +23,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Kafka's codes for a topic among config resources, and for a config that has its default.
 const TOPIC_RESOURCE: i8 = 2;
 const DEFAULT_CONFIG: i8 = 5;
+/// These are always copied. Kontiki's defaults can differ, and Kafka reports a value that follows
+/// from `log.retention.hours` or `log.roll.hours` as a default.
+const RETENTION: [&str; 5] =
+    ["cleanup.policy", "delete.retention.ms", "retention.bytes", "retention.ms", "segment.ms"];
 const CONFIGS_PER_REQUEST: usize = 500;
 
 pub(super) struct Source {
@@ -59,7 +63,7 @@ pub(super) struct Leader {
 /// The configs of a topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Configs {
-    /// Those that the topic or its brokers set.
+    /// Those that the topic or its brokers set, and those that decide which records are kept.
     pub changed: BTreeMap<String, String>,
     all: BTreeMap<String, String>,
 }
@@ -220,7 +224,7 @@ impl Source {
                 let mut configs = Configs::default();
                 for entry in result.configs {
                     let Some(value) = entry.value else { continue };
-                    if entry.config_source != DEFAULT_CONFIG {
+                    if entry.config_source != DEFAULT_CONFIG || RETENTION.contains(&&*entry.name) {
                         configs.changed.insert(entry.name.to_string(), value.to_string());
                     }
                     configs.all.insert(entry.name.to_string(), value.to_string());

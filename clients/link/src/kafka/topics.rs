@@ -18,6 +18,8 @@ const CONFIGS_INTERVAL: Duration = Duration::from_secs(30);
 /// The configs that a mirror lacks, each with the reason.
 pub(super) type Skipped = BTreeMap<String, String>;
 
+type Names<'a> = std::collections::btree_map::Keys<'a, String, latest::Mirror>;
+
 /// The mirrors that are up to date.
 #[derive(Default)]
 pub(super) struct TopicSync {
@@ -104,7 +106,6 @@ impl Migration {
             Ok(response) => Ok(response.skipped.into_iter().collect()),
             Err(error) if error.code == codes::NOT_A_MIRROR => {
                 let problem = match mirrors.all.get(name) {
-                    Some(mirror) if mirror.promoted => return Err(error.into()),
                     Some(_) => "the source has created it again, so the mirror has other records",
                     None => "Kontiki has another topic or queue of this name",
                 };
@@ -119,14 +120,14 @@ impl Migration {
     /// Returns the partitions of each mirror.
     pub(super) async fn describe_mirrors(
         &self,
-        mirrors: &Mirrors,
+        names: Names<'_>,
     ) -> Result<Vec<v1::DescribeTopicResponse>, Error> {
         let describe = |topic: &String| {
             Box::pin(
                 self.destination.describe_topic(v1::DescribeTopicRequest { topic: topic.clone() }),
             )
         };
-        let calls = stream::iter(Vec::from_iter(mirrors.all.keys().map(describe)));
+        let calls = stream::iter(Vec::from_iter(names.map(describe)));
         let topics: Vec<_> = calls.buffer_unordered(CONCURRENCY).try_collect().await?;
         match topics.iter().find(|it| it.partitions.iter().any(|partition| !partition.known)) {
             Some(it) => Err(Error::Unavailable(format!("the mirror {} is unavailable", it.topic))),
@@ -135,10 +136,10 @@ impl Migration {
     }
 
     /// Returns the log end of each partition of the mirrors.
-    pub(super) async fn mirror_ends(&self, mirrors: &Mirrors) -> Result<Offsets, Error> {
+    pub(super) async fn mirror_ends(&self, names: Names<'_>) -> Result<Offsets, Error> {
         let mut ends = Offsets::new();
         for v1::DescribeTopicResponse { topic, partitions, .. } in
-            self.describe_mirrors(mirrors).await?
+            self.describe_mirrors(names).await?
         {
             ends.extend(
                 (0..).zip(partitions).map(|(at, it)| ((topic.clone(), at), it.high_watermark)),

@@ -1,6 +1,7 @@
 //! The circuit breaker of a push link. While it is open, only one message at a time probes the
 //! endpoint, so that an outage does not use up the attempts of the others.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use kontiki_client::Backoff;
@@ -8,6 +9,8 @@ use tokio::time::Instant;
 
 /// The breaker opens when this many different messages fail in a row.
 const FAILURES_MAX: usize = 5;
+/// Maximum number of remembered messages that have failed.
+const SUSPECTS_MAX: usize = 256;
 const PAUSE_MS_MIN: u64 = 500;
 const PAUSE_MS_MAX: u64 = 30_000;
 
@@ -18,6 +21,16 @@ pub(super) struct Breaker {
     /// The time of the next probe, while the breaker is open.
     pause: Option<(Instant, Backoff)>,
     is_probing: bool,
+    /// The messages whose last request has failed, oldest first. They are poor probes, because they
+    /// may be the cause, and the queue delivers them first.
+    suspects: VecDeque<Suspect>,
+}
+
+#[derive(Debug)]
+struct Suspect {
+    message_id: String,
+    /// Whether a probe with another message has succeeded since.
+    is_at_fault: bool,
 }
 
 impl Breaker {
@@ -39,13 +52,31 @@ impl Breaker {
     }
 
     /// Records that the endpoint has handled a message, even if it has rejected it.
-    pub(super) fn handled(&mut self) {
+    pub(super) fn handled(&mut self, message_id: &str) {
         self.failed.clear();
+        self.suspects.retain(|it| it.message_id != message_id);
+    }
+
+    /// Records that a request for a message has failed. Returns whether the message is at fault.
+    pub(super) fn suspect(&mut self, message_id: &str) -> bool {
+        let known = self.rank(message_id).and_then(|at| self.suspects.remove(at));
+        let is_at_fault = known.is_some_and(|it| it.is_at_fault);
+        if self.suspects.len() == SUSPECTS_MAX {
+            self.suspects.pop_front();
+        }
+        self.suspects.push_back(Suspect { message_id: message_id.to_owned(), is_at_fault });
+        is_at_fault
+    }
+
+    /// The best probe has the lowest rank, and a message that has not failed has none.
+    pub(super) fn rank(&self, message_id: &str) -> Option<usize> {
+        self.suspects.iter().position(|it| it.message_id == message_id)
     }
 
     /// Records that a probe was handled and settled.
     pub(super) fn close(&mut self) {
-        *self = Self::default();
+        self.suspects.iter_mut().for_each(|it| it.is_at_fault = true);
+        *self = Self { suspects: std::mem::take(&mut self.suspects), ..Self::default() };
     }
 
     /// Records a failure that the message may have caused. Returns whether the breaker is open.

@@ -90,6 +90,7 @@ impl Section {
                         .as_ref()
                         .is_some_and(|it| *it.get_ref() == Start::Earliest),
                     is_ordered: ordered.as_ref().is_none_or(|it| *it.get_ref()),
+                    progress: Default::default(),
                 };
                 Ok((format!("link.{}", name.get_ref()), Some(feed)))
             }

@@ -1,7 +1,8 @@
 //! The event loop of a push link: receives messages, starts their requests, and settles them.
 //!
 //! Receives and settlements are batched, and overlap with the requests, so that `concurrency`
-//! requests run all the time. Memory: at most four times that many messages, and their outputs.
+//! requests run all the time. Memory: [`HELD_BYTES_MAX`] of messages and of outputs, besides the
+//! running receives and requests.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
@@ -17,8 +18,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 
 use super::breaker::Breaker;
 use super::endpoint::Verdict;
-use super::settle::{self, BATCH_MAX, Finished};
-use super::{PAUSED, Push, Queues};
+use super::settle::{self, BATCH_MAX, Finished, Unstored};
+use super::{DELIVERY, PAUSED, Push, Queues, SETTLE};
 use crate::monitor::Monitor;
 use crate::stopped;
 
@@ -28,7 +29,8 @@ const EXTEND_INTERVAL: Duration = Duration::from_secs(4);
 /// Short, because a stopping link waits for its receives.
 const WAIT_MS: u32 = 2_000;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
-/// No more messages are received while the held ones have this many bytes.
+/// No more messages are received while the held ones have this many bytes, and no more requests
+/// start while the outputs have.
 const HELD_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of concurrent receives from a FIFO queue. Each takes one message, so the queue
 /// itself keeps the order of a group.
@@ -38,8 +40,7 @@ const SETTLEMENTS_MAX: usize = 2;
 enum Event {
     /// The number of requested messages, and the result.
     Received(usize, Result<v1::ReceiveResponse, kontiki_client::Error>),
-    /// The messages, and the reason why their outputs cannot be stored now.
-    Settled(Vec<Finished>, Option<String>),
+    Settled(Vec<Finished>, Unstored),
     Extended,
 }
 
@@ -54,6 +55,11 @@ struct Dispatcher<'a> {
     /// The size of each leased message, by its receipt.
     held: HashMap<String, usize>,
     held_bytes: usize,
+    output_bytes: usize,
+    /// Whether the last receive was empty, so that the queue has no better probe.
+    is_exhausted: bool,
+    /// Whether the last message was handled and settled.
+    has_succeeded: bool,
     waiting: VecDeque<IncomingMessage>,
     requests: JoinSet<Finished>,
     /// The time from which the rate limit allows the next request.
@@ -89,7 +95,8 @@ pub(super) async fn run(
             return;
         }
         let limited = (!this.waiting.is_empty()).then_some(this.next_request);
-        let wake = limited.or(this.breaker.next_probe()).filter(|at| *at > this.checked);
+        let wake =
+            limited.into_iter().chain(this.breaker.next_probe()).find(|at| *at > this.checked);
         tokio::select! {
             Some(finished) = this.requests.join_next() => {
                 this.finish(finished.expect("a request neither panics nor is canceled"));
@@ -98,7 +105,11 @@ pub(super) async fn run(
                 }
             }
             Some(event) = this.calls.next() => this.handle(event),
-            _ = extension.tick() => this.extend_leases(),
+            _ = extension.tick() => {
+                this.extend_leases();
+                // Not after each success, because each new problem is logged.
+                monitor.clear(|it| this.has_succeeded && [DELIVERY, SETTLE].contains(&it));
+            }
             () = sleep_until(wake.unwrap_or(this.checked)), if wake.is_some() => {}
             Ok(()) = queues.changed() => {}
             () = &mut stop, if !is_stopping => is_stopping = true,
@@ -120,6 +131,9 @@ impl<'a> Dispatcher<'a> {
             breaker: Breaker::default(),
             held: HashMap::new(),
             held_bytes: 0,
+            output_bytes: 0,
+            is_exhausted: false,
+            has_succeeded: false,
             waiting: VecDeque::new(),
             requests: JoinSet::new(),
             next_request: Instant::now(),
@@ -133,13 +147,19 @@ impl<'a> Dispatcher<'a> {
 
     fn start_requests(&mut self) {
         self.checked = Instant::now();
+        let mut is_probe = self.queues.is_some() && self.breaker.may_probe();
+        if is_probe && !self.select_probe() {
+            return;
+        }
         while let Some(message) = self.waiting.pop_front() {
-            let is_probe = self.breaker.may_probe();
             if self.queues.is_none() || (self.breaker.is_open() && !is_probe) {
                 self.finished.push(Finished { message, verdict: None, is_probe: false });
                 continue;
             }
-            if self.requests.len() >= self.link.concurrency || self.next_request > self.checked {
+            if self.requests.len() >= self.link.concurrency
+                || self.next_request > self.checked
+                || self.output_bytes >= HELD_BYTES_MAX
+            {
                 return self.waiting.push_front(message);
             }
             if let Some(rate) = &self.link.rate {
@@ -147,8 +167,9 @@ impl<'a> Dispatcher<'a> {
             }
             if is_probe {
                 self.breaker.begin_probe();
+                self.is_exhausted = false;
             }
-            let link = Arc::clone(self.link);
+            let (link, is_probe) = (Arc::clone(self.link), std::mem::take(&mut is_probe));
             self.requests.spawn(async move {
                 let verdict = Some(link.endpoint.post(&message).await);
                 Finished { message, verdict, is_probe }
@@ -156,21 +177,56 @@ impl<'a> Dispatcher<'a> {
         }
     }
 
-    fn finish(&mut self, finished: Finished) {
-        let Finished { message, verdict, is_probe } = &finished;
-        match verdict {
-            Some(Verdict::Unavailable(reason, retry_after)) => {
-                self.breaker.open(*is_probe, *retry_after);
-                self.monitor.report(PAUSED, Err::<(), _>(reason));
-            }
-            Some(Verdict::Fail(reason)) => {
-                if self.breaker.fail(&message.message_id, *is_probe) {
-                    self.monitor.report(PAUSED, Err::<(), _>(reason));
+    /// Moves the best probe to the front. Returns false if a better one may still be received.
+    fn select_probe(&mut self) -> bool {
+        let ranks = self.waiting.iter().map(|message| self.breaker.rank(&message.message_id));
+        let Some((rank, at)) = ranks.zip(0..).min() else { return false };
+        self.waiting.swap(0, at);
+        rank.is_none() || self.is_exhausted || self.held_bytes >= HELD_BYTES_MAX
+    }
+
+    fn finish(&mut self, mut finished: Finished) {
+        self.output_bytes += finished.output_bytes();
+        let Finished { message: IncomingMessage { message_id, .. }, verdict, is_probe } =
+            &mut finished;
+        match verdict.clone() {
+            Some(Verdict::Refused(reason)) => {
+                if self.breaker.suspect(message_id) && !self.breaker.is_open() {
+                    self.fail(message_id, *is_probe, &reason);
+                    *verdict = Some(Verdict::Fail(reason));
+                } else {
+                    self.pause(*is_probe, None, &reason);
                 }
             }
-            Some(Verdict::Acknowledge(_) | Verdict::Reject(_)) | None => self.breaker.handled(),
+            Some(Verdict::Unavailable(reason, retry_after)) => {
+                if *is_probe {
+                    self.breaker.suspect(message_id);
+                }
+                self.pause(*is_probe, retry_after, &reason);
+            }
+            Some(Verdict::Fail(reason)) => self.fail(message_id, *is_probe, &reason),
+            Some(Verdict::Acknowledge(None) | Verdict::Reject(_)) => {
+                self.breaker.handled(message_id)
+            }
+            // An output can still be refused.
+            Some(Verdict::Acknowledge(Some(_))) | None => {}
         }
         self.finished.push(finished);
+    }
+
+    fn pause(&mut self, is_probe: bool, retry_after: Option<Duration>, reason: &str) {
+        self.breaker.open(is_probe, retry_after);
+        self.monitor.report(PAUSED, Err::<(), _>(reason));
+    }
+
+    fn fail(&mut self, message_id: &str, is_probe: bool, reason: &str) {
+        self.has_succeeded = false;
+        self.breaker.suspect(message_id);
+        if self.breaker.fail(message_id, is_probe) {
+            self.monitor.report(PAUSED, Err::<(), _>(reason));
+        } else if !self.monitor.has_problem(DELIVERY) {
+            self.monitor.report(DELIVERY, Err::<(), _>(format!("message {message_id}: {reason}")));
+        }
     }
 
     fn settle(&mut self, is_output_fifo: bool) {
@@ -179,8 +235,8 @@ impl<'a> Dispatcher<'a> {
             let (link, monitor) = (self.link, self.monitor);
             self.settlements += 1;
             self.calls.push(Box::pin(async move {
-                let blocked = settle::run(link, monitor, &batch, is_output_fifo).await;
-                Event::Settled(batch, blocked)
+                let unstored = settle::run(link, monitor, &batch, is_output_fifo).await;
+                Event::Settled(batch, unstored)
             }));
         }
     }
@@ -193,7 +249,9 @@ impl<'a> Dispatcher<'a> {
         while self.receives.0 < receives_max && self.held_bytes < HELD_BYTES_MAX {
             let pending = self.waiting.len() + self.receives.1;
             let free = if self.breaker.is_open() {
-                usize::from(self.breaker.may_probe()).saturating_sub(pending)
+                // The number of candidates doubles until one of them has not failed.
+                let is_needed = self.breaker.may_probe() && self.receives.0 == 0;
+                if is_needed && !self.select_probe() { pending.max(1) } else { 0 }
             } else {
                 let unsettled = (4 * concurrency).saturating_sub(self.held.len() + self.receives.1);
                 (2 * concurrency).saturating_sub(pending + self.requests.len()).min(unsettled)
@@ -207,7 +265,7 @@ impl<'a> Dispatcher<'a> {
                 queue: self.link.queue.clone(),
                 max_messages: count as u32,
                 lease_ms: LEASE_MS,
-                wait_ms: WAIT_MS,
+                wait_ms: if self.breaker.is_open() && pending > 0 { 0 } else { WAIT_MS },
                 consumer: self.consumer.clone(),
                 priority: 0,
             };
@@ -227,6 +285,7 @@ impl<'a> Dispatcher<'a> {
             Event::Received(count, received) => {
                 self.receives = (self.receives.0 - 1, self.receives.1 - count);
                 let received = self.monitor.report("receive", received).unwrap_or_default();
+                self.is_exhausted = received.messages.is_empty();
                 for message in received.messages {
                     let headers = message.headers.iter();
                     let headers = headers
@@ -238,25 +297,32 @@ impl<'a> Dispatcher<'a> {
                     self.waiting.push_back(message);
                 }
             }
-            Event::Settled(batch, blocked) => {
-                self.settlements -= 1;
-                for finished in &batch {
-                    self.held_bytes -= self.held.remove(&finished.message.receipt).unwrap_or(0);
-                }
-                let is_handled = |it: &Finished| {
-                    matches!(it.verdict, Some(Verdict::Acknowledge(_) | Verdict::Reject(_)))
-                };
-                // A probe ends only now, so that a failing output also keeps the breaker open.
-                let has_probe = batch.iter().any(|it| it.is_probe && is_handled(it));
-                if let Some(reason) = blocked {
-                    self.breaker.open(has_probe, None);
-                    self.monitor.report(PAUSED, Err::<(), _>(reason));
-                } else if has_probe {
+            Event::Settled(batch, unstored) => self.settled(&batch, unstored),
+            Event::Extended => {}
+        }
+    }
+
+    fn settled(&mut self, batch: &[Finished], Unstored { blocked, invalid }: Unstored) {
+        self.settlements -= 1;
+        for finished @ Finished { message, verdict, is_probe } in batch {
+            self.held_bytes -= self.held.remove(&message.receipt).unwrap_or(0);
+            self.output_bytes -= finished.output_bytes();
+            if !matches!(verdict, Some(Verdict::Acknowledge(_) | Verdict::Reject(_))) {
+                continue;
+            }
+            // A probe ends only now, so that a failing output also keeps the breaker open.
+            if let Some(reason) = invalid.get(&message.message_id) {
+                self.fail(&message.message_id, *is_probe, reason);
+            } else if let Some(reason) = &blocked {
+                self.pause(*is_probe, None, reason);
+            } else {
+                self.has_succeeded = true;
+                self.breaker.handled(&message.message_id);
+                if *is_probe {
                     self.breaker.close();
                     self.monitor.clear(|subject| subject == PAUSED);
                 }
             }
-            Event::Extended => {}
         }
     }
 

@@ -47,6 +47,8 @@ pub(super) enum Verdict {
     Fail(String),
     /// The endpoint is at fault, and has possibly named a delay.
     Unavailable(String, Option<Duration>),
+    /// The endpoint is probably misconfigured, unless it accepts other messages.
+    Refused(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,9 +128,8 @@ impl Endpoint {
         match status.as_u16() {
             200..=299 => Verdict::Acknowledge(None),
             400 | 413 | 422 => Verdict::Reject(text()),
-            300..=399 | 401 | 403..=405 | 410 | 429 | 503 => {
-                Verdict::Unavailable(text(), retry_after)
-            }
+            300..=399 | 401 | 403..=405 | 410 => Verdict::Refused(text()),
+            429 | 503 => Verdict::Unavailable(text(), retry_after),
             _ => Verdict::Fail(text()),
         }
     }

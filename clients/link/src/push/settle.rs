@@ -9,7 +9,7 @@ use kontiki_client::v1::{self, ErrorKind, IncomingMessage};
 use kontiki_client::{Error, NewRecord, codes};
 
 use super::endpoint::{OutputBody, Verdict};
-use super::{Output, Push};
+use super::{Output, Push, SETTLE};
 use crate::monitor::Monitor;
 
 /// The API's limit on the messages of one call.
@@ -28,6 +28,24 @@ pub(super) struct Finished {
     pub is_probe: bool,
 }
 
+/// The outputs of a batch that were not stored.
+#[derive(Default)]
+pub(super) struct Unstored {
+    /// The reason why no output can be written now.
+    pub blocked: Option<String>,
+    /// The ids of the messages whose outputs are invalid, each with the reason.
+    pub invalid: BTreeMap<String, String>,
+}
+
+impl Finished {
+    pub(super) fn output_bytes(&self) -> usize {
+        match &self.verdict {
+            Some(Verdict::Acknowledge(Some(output))) => output.body.len(),
+            Some(_) | None => 0,
+        }
+    }
+}
+
 /// A settlement without an output.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Action {
@@ -44,21 +62,18 @@ pub(super) fn batch_len(finished: &[Finished]) -> usize {
     let mut bytes = 0;
     let fitting = finished.iter().take(BATCH_MAX).take_while(|it| {
         let fits = bytes < UNIT_BYTES;
-        if let Some(Verdict::Acknowledge(Some(output))) = &it.verdict {
-            bytes += output.body.len() + it.message.key.as_ref().map_or(0, |key| key.len());
-        }
+        bytes += it.output_bytes() + it.message.key.as_ref().map_or(0, |key| key.len());
         fits
     });
     fitting.count()
 }
 
-/// Settles a batch. Returns the reason if the output cannot be written now.
 pub(super) async fn run(
     link: &Push,
     monitor: &Monitor,
     batch: &[Finished],
     is_output_fifo: bool,
-) -> Option<String> {
+) -> Unstored {
     let (mut actions, mut outputs) = (Vec::new(), Vec::new());
     for Finished { message, verdict, .. } in batch {
         let action = match verdict {
@@ -69,21 +84,23 @@ pub(super) async fn run(
             Some(Verdict::Acknowledge(None)) => Action::Acknowledge,
             Some(Verdict::Reject(reason)) => Action::Reject(reason.clone()),
             Some(Verdict::Fail(reason)) => Action::Fail(reason.clone()),
-            Some(Verdict::Unavailable(..)) | None => Action::Unattempted,
+            Some(Verdict::Unavailable(..) | Verdict::Refused(_)) | None => Action::Unattempted,
         };
         actions.push((message, action));
     }
-    let (refused, mut blocked) = (commit_all(link, &outputs, is_output_fifo).await, None);
+    let refused = commit_all(link, &outputs, is_output_fifo).await;
+    let mut unstored = Unstored::default();
     monitor.delivered.fetch_add((outputs.len() - refused.len()) as u64, Ordering::Relaxed);
     for (message, error) in refused {
         // Releasing is safe after an unknown outcome too: only the first settlement takes effect.
         if is_caused_by_output(&error) {
             // The error's text can quote the output.
             let reason = format!("the output was refused with code {}", error.code);
+            unstored.invalid.insert(message.message_id.clone(), reason.clone());
             actions.push((message, Action::Fail(reason)));
         } else if error.code != codes::TRANSACTION_LEASE_ENDED {
             actions.push((message, Action::Unattempted));
-            blocked = Some(format!("failed to store the output: {error}"));
+            unstored.blocked = Some(format!("failed to store the output: {error}"));
         }
     }
     let mut calls = BTreeMap::<Action, Vec<String>>::new();
@@ -91,7 +108,7 @@ pub(super) async fn run(
         calls.entry(action).or_default().push(message.receipt.clone());
     }
     join_all(calls.iter().map(|(action, receipts)| settle(link, monitor, action, receipts))).await;
-    blocked
+    unstored
 }
 
 /// Whether another output could have been accepted.
@@ -181,7 +198,7 @@ async fn settle(link: &Push, monitor: &Monitor, action: &Action, receipts: &[Str
         Action::Fail(_) => Some(&monitor.failed),
         Action::Unattempted => None,
     };
-    if let Some((response, counter)) = monitor.report("settle", result).zip(counter) {
+    if let Some((response, counter)) = monitor.report(SETTLE, result).zip(counter) {
         let settled = response.results.iter().filter(|result| result.error.is_none());
         counter.fetch_add(settled.count() as u64, Ordering::Relaxed);
     }

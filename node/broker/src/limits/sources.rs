@@ -31,7 +31,7 @@ pub(super) async fn observe_all(
     node.catalog.read(|catalog| observe_catalog(catalog, survey));
     observe_hosts(node, listeners, survey);
     let shards: BTreeMap<ShardId, Shard> =
-        node.led_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
+        node.maintained_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
     for shard in shards.values() {
         observe_transactions(shard, &node.options.transactions, survey);
     }

@@ -215,8 +215,12 @@ impl GroupTask {
         let (node, started) = (&groups.node, Instant::now());
         let deadline = node.default_deadline();
         let reading = ReadContext { node, replica: shard, deadline, started };
-        let read_group = |view: &dyn View, space: Space| read::group(view, space, &name);
-        let found = reading.read_confirmed(read_group).await?;
+        let read_group = |view: &dyn View, space: Space| {
+            // A restore can have stored only some of the group's rows, which looks like corruption.
+            let is_restoring = kontiki_state::shard::is_restoring(view, space)?;
+            (!is_restoring).then(|| read::group(view, space, &name)).transpose()
+        };
+        let found = reading.read_confirmed(read_group).await?.ok_or_else(Error::not_ready)?;
         if shard.role().term != term {
             return Err(not_leader(shard));
         }

@@ -39,7 +39,7 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
         // One scan serves both retention and producer expiry, so run it at the shorter of their
         // intervals.
         tokio::time::sleep(tick.min(expiry)).await;
-        let shards = node.led_shards();
+        let shards = node.maintained_shards();
         sweep.producers.retain(|id, _| shards.iter().any(|shard| shard.id() == *id));
         let hosted = |shard: &Shard| node.catalog.read(|c| c.partitions_on(shard.id())) as usize;
         let all: usize = shards.iter().map(hosted).sum();

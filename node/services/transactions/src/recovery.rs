@@ -57,7 +57,7 @@ impl Scheduler {
             self.reports.insert(shard, report);
         }
         let (mut all, mut busy) = (Vec::new(), BTreeSet::new());
-        for shard in self.service.node.led_shards() {
+        for shard in self.service.node.maintained_shards() {
             let found = status(&self.service.node, &shard);
             let Some((totals, expiries)) = check_corruption(&shard, found).await else { continue };
             if totals.unfinished > 0 {

@@ -296,7 +296,7 @@ impl Pipeline {
             state.draining = false;
             return DrainStep::Done;
         }
-        // Proposals to a presumed leader are not abandoned, so another node must not get later ones.
+        // Proposals to a presumed leader are not abandoned, so no other node may get later ones.
         let presumed = state.leader.filter(|_| known.is_none() && state.in_flight > 0);
         let Some(leader) = candidate.map(|it| presumed.unwrap_or(it)) else {
             return DrainStep::Wait;

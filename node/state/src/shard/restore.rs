@@ -74,11 +74,8 @@ pub(super) fn apply(
     };
     match (step, command) {
         (Step::Begin, _) => {
-            let is_used = |shard: &Partitions| shard.iter().next().is_some() || shard.floor().0 > 0;
-            if machine.partitions().is_some_and(is_used) {
-                let text =
-                    format!("shard {} is not empty: restore into a new cluster", space.shard);
-                return Ok(Err(Rejection::NotRestorable(text)));
+            if let Err(rejection) = machine.partitions().map_or(Ok(()), check_unused) {
+                return Ok(Err(rejection));
             }
             // Clear the shard's feature level: the backup brings its own, or else level 1 applies.
             batch.delete(Family::State, key::level(space));
@@ -123,6 +120,15 @@ pub(super) fn apply(
         *machine = ShardMachine::Restoring(ShardRestore { space, progress });
     }
     Ok(Ok(done))
+}
+
+fn check_unused(shard: &Partitions) -> Result<(), Rejection> {
+    if shard.iter().next().is_some() || shard.floor().0 > 0 {
+        let id = shard.space().shard;
+        let text = format!("shard {id} is not empty: restore into a new cluster");
+        return Err(Rejection::NotRestorable(text));
+    }
+    Ok(())
 }
 
 /// A row of a backup, converted for storage in this shard.

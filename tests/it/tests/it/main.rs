@@ -77,6 +77,7 @@ mod incremental_backups;
 mod inspection;
 mod invalid_requests;
 mod limits;
+mod links;
 mod listeners;
 mod manual;
 mod membership;

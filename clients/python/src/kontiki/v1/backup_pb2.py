@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kontiki/v1/backup.proto\x12\nkontiki.v1\"\x14\n\x12\x42\x65ginBackupRequest\"\xb1\x01\n\x13\x42\x65ginBackupResponse\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x0f\n\x07time_ms\x18\x03 \x01(\x03\x12\x15\n\rfeature_level\x18\x04 \x01(\r\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x11\n\tpaused_ms\x18\x06 \x01(\r\x12\'\n\x06shards\x18\x07 \x03(\x0b\x32\x17.kontiki.v1.BackupShard\"-\n\x0b\x42\x61\x63kupShard\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x0f\n\x07node_id\x18\x02 \x01(\r\"8\n\x11KeepBackupRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\x10\n\x08node_ids\x18\x02 \x03(\r\"\x14\n\x12KeepBackupResponse\"7\n\x10\x45ndBackupRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\x10\n\x08node_ids\x18\x02 \x03(\r\"\x13\n\x11\x45ndBackupResponse\"&\n\x13RecordBackupRequest\x12\x0f\n\x07time_ms\x18\x01 \x01(\x03\"\x16\n\x14RecordBackupResponse\"|\n\x11ReadBackupRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\r\n\x05shard\x18\x02 \x01(\r\x12\x0f\n\x07node_id\x18\x03 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\x0c\x12%\n\x05known\x18\x05 \x03(\x0b\x32\x16.kontiki.v1.KnownRange\".\n\nKnownRange\x12\x10\n\x08last_key\x18\x01 \x01(\x0c\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\"\x82\x01\n\nBackupPart\x12#\n\x04rows\x18\x01 \x03(\x0b\x32\x15.kontiki.v1.BackupRow\x12\x0b\n\x03\x63rc\x18\x02 \x01(\x07\x12\x0c\n\x04last\x18\x03 \x01(\x08\x12\x0e\n\x06\x64igest\x18\x04 \x01(\x0c\x12\x16\n\tunchanged\x18\x05 \x01(\rH\x00\x88\x01\x01\x42\x0c\n\n_unchanged\"I\n\tBackupRow\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\x12\x14\n\x07payload\x18\x03 \x01(\x0cH\x00\x88\x01\x01\x42\n\n\x08_payload\"T\n\x13\x42\x65ginRestoreRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\x13\n\x0bshard_count\x18\x02 \x01(\r\x12\x15\n\rfeature_level\x18\x03 \x01(\r\"A\n\x14\x42\x65ginRestoreResponse\x12)\n\x06shards\x18\x01 \x03(\x0b\x32\x19.kontiki.v1.RestoredShard\"?\n\rRestoredShard\x12\r\n\x05shard\x18\x01 \x01(\r\x12\r\n\x05parts\x18\x02 \x01(\x04\x12\x10\n\x08\x66inished\x18\x03 \x01(\x08\"v\n\x12RestorePartRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\r\n\x05shard\x18\x02 \x01(\r\x12\x0c\n\x04part\x18\x03 \x01(\x04\x12#\n\x04rows\x18\x04 \x03(\x0b\x32\x15.kontiki.v1.BackupRow\x12\x0b\n\x03\x63rc\x18\x05 \x01(\x07\"$\n\x13RestorePartResponse\x12\r\n\x05parts\x18\x01 \x01(\x04\"T\n\x14\x46inishRestoreRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12)\n\x06shards\x18\x02 \x03(\x0b\x32\x19.kontiki.v1.RestoredShard\"\x17\n\x15\x46inishRestoreResponse2\x82\x05\n\x06\x42\x61\x63kup\x12N\n\x0b\x42\x65ginBackup\x12\x1e.kontiki.v1.BeginBackupRequest\x1a\x1f.kontiki.v1.BeginBackupResponse\x12K\n\nKeepBackup\x12\x1d.kontiki.v1.KeepBackupRequest\x1a\x1e.kontiki.v1.KeepBackupResponse\x12\x45\n\nReadBackup\x12\x1d.kontiki.v1.ReadBackupRequest\x1a\x16.kontiki.v1.BackupPart0\x01\x12H\n\tEndBackup\x12\x1c.kontiki.v1.EndBackupRequest\x1a\x1d.kontiki.v1.EndBackupResponse\x12Q\n\x0cRecordBackup\x12\x1f.kontiki.v1.RecordBackupRequest\x1a .kontiki.v1.RecordBackupResponse\x12Q\n\x0c\x42\x65ginRestore\x12\x1f.kontiki.v1.BeginRestoreRequest\x1a .kontiki.v1.BeginRestoreResponse\x12N\n\x0bRestorePart\x12\x1e.kontiki.v1.RestorePartRequest\x1a\x1f.kontiki.v1.RestorePartResponse\x12T\n\rFinishRestore\x12 .kontiki.v1.FinishRestoreRequest\x1a!.kontiki.v1.FinishRestoreResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kontiki/v1/backup.proto\x12\nkontiki.v1\"\x14\n\x12\x42\x65ginBackupRequest\"\xb1\x01\n\x13\x42\x65ginBackupResponse\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x0f\n\x07time_ms\x18\x03 \x01(\x03\x12\x15\n\rfeature_level\x18\x04 \x01(\r\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x11\n\tpaused_ms\x18\x06 \x01(\r\x12\'\n\x06shards\x18\x07 \x03(\x0b\x32\x17.kontiki.v1.BackupShard\"-\n\x0b\x42\x61\x63kupShard\x12\r\n\x05shard\x18\x01 \x01(\r\x12\x0f\n\x07node_id\x18\x02 \x01(\r\"8\n\x11KeepBackupRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\x10\n\x08node_ids\x18\x02 \x03(\r\"\x14\n\x12KeepBackupResponse\"7\n\x10\x45ndBackupRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\x10\n\x08node_ids\x18\x02 \x03(\r\"\x13\n\x11\x45ndBackupResponse\"&\n\x13RecordBackupRequest\x12\x0f\n\x07time_ms\x18\x01 \x01(\x03\"\x16\n\x14RecordBackupResponse\"\x8d\x01\n\x11ReadBackupRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\r\n\x05shard\x18\x02 \x01(\r\x12\x0f\n\x07node_id\x18\x03 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\x0c\x12%\n\x05known\x18\x05 \x03(\x0b\x32\x16.kontiki.v1.KnownRange\x12\x0f\n\x07secrets\x18\x06 \x01(\x08\".\n\nKnownRange\x12\x10\n\x08last_key\x18\x01 \x01(\x0c\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\"\x82\x01\n\nBackupPart\x12#\n\x04rows\x18\x01 \x03(\x0b\x32\x15.kontiki.v1.BackupRow\x12\x0b\n\x03\x63rc\x18\x02 \x01(\x07\x12\x0c\n\x04last\x18\x03 \x01(\x08\x12\x0e\n\x06\x64igest\x18\x04 \x01(\x0c\x12\x16\n\tunchanged\x18\x05 \x01(\rH\x00\x88\x01\x01\x42\x0c\n\n_unchanged\"I\n\tBackupRow\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\x12\x14\n\x07payload\x18\x03 \x01(\x0cH\x00\x88\x01\x01\x42\n\n\x08_payload\"T\n\x13\x42\x65ginRestoreRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\x13\n\x0bshard_count\x18\x02 \x01(\r\x12\x15\n\rfeature_level\x18\x03 \x01(\r\"A\n\x14\x42\x65ginRestoreResponse\x12)\n\x06shards\x18\x01 \x03(\x0b\x32\x19.kontiki.v1.RestoredShard\"?\n\rRestoredShard\x12\r\n\x05shard\x18\x01 \x01(\r\x12\r\n\x05parts\x18\x02 \x01(\x04\x12\x10\n\x08\x66inished\x18\x03 \x01(\x08\"v\n\x12RestorePartRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\r\n\x05shard\x18\x02 \x01(\r\x12\x0c\n\x04part\x18\x03 \x01(\x04\x12#\n\x04rows\x18\x04 \x03(\x0b\x32\x15.kontiki.v1.BackupRow\x12\x0b\n\x03\x63rc\x18\x05 \x01(\x07\"$\n\x13RestorePartResponse\x12\r\n\x05parts\x18\x01 \x01(\x04\"T\n\x14\x46inishRestoreRequest\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12)\n\x06shards\x18\x02 \x03(\x0b\x32\x19.kontiki.v1.RestoredShard\"\x17\n\x15\x46inishRestoreResponse\"\x84\x01\n\rStandbyBackup\x12\x11\n\tbackup_id\x18\x01 \x01(\x0c\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x0f\n\x07time_ms\x18\x03 \x01(\x03\x12\x13\n\x0bshard_count\x18\x04 \x01(\r\x12\x0f\n\x07\x62\x61se_id\x18\x05 \x01(\x0c\x12\x15\n\rbehind_ms_max\x18\x06 \x01(\x04\"\x18\n\x16\x44\x65scribeStandbyRequest\"\x80\x01\n\x17\x44\x65scribeStandbyResponse\x12)\n\x06\x62\x61\x63kup\x18\x01 \x01(\x0b\x32\x19.kontiki.v1.StandbyBackup\x12\x18\n\x0b\x63omplete_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08promoted\x18\x03 \x01(\x08\x42\x0e\n\x0c_complete_ms\"W\n\x13\x46ollowBackupRequest\x12)\n\x06\x62\x61\x63kup\x18\x01 \x01(\x0b\x32\x19.kontiki.v1.StandbyBackup\x12\x15\n\rfeature_level\x18\x02 \x01(\r\"d\n\x13ReplaceRangeRequest\x12,\n\x04part\x18\x01 \x01(\x0b\x32\x1e.kontiki.v1.RestorePartRequest\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\x0c\x12\x10\n\x08last_key\x18\x03 \x01(\x0c\x32\xda\x07\n\x06\x42\x61\x63kup\x12N\n\x0b\x42\x65ginBackup\x12\x1e.kontiki.v1.BeginBackupRequest\x1a\x1f.kontiki.v1.BeginBackupResponse\x12K\n\nKeepBackup\x12\x1d.kontiki.v1.KeepBackupRequest\x1a\x1e.kontiki.v1.KeepBackupResponse\x12\x45\n\nReadBackup\x12\x1d.kontiki.v1.ReadBackupRequest\x1a\x16.kontiki.v1.BackupPart0\x01\x12H\n\tEndBackup\x12\x1c.kontiki.v1.EndBackupRequest\x1a\x1d.kontiki.v1.EndBackupResponse\x12Q\n\x0cRecordBackup\x12\x1f.kontiki.v1.RecordBackupRequest\x1a .kontiki.v1.RecordBackupResponse\x12Q\n\x0c\x42\x65ginRestore\x12\x1f.kontiki.v1.BeginRestoreRequest\x1a .kontiki.v1.BeginRestoreResponse\x12N\n\x0bRestorePart\x12\x1e.kontiki.v1.RestorePartRequest\x1a\x1f.kontiki.v1.RestorePartResponse\x12T\n\rFinishRestore\x12 .kontiki.v1.FinishRestoreRequest\x1a!.kontiki.v1.FinishRestoreResponse\x12Z\n\x0f\x44\x65scribeStandby\x12\".kontiki.v1.DescribeStandbyRequest\x1a#.kontiki.v1.DescribeStandbyResponse\x12Q\n\x0c\x46ollowBackup\x12\x1f.kontiki.v1.FollowBackupRequest\x1a .kontiki.v1.BeginRestoreResponse\x12P\n\x0cReplaceRange\x12\x1f.kontiki.v1.ReplaceRangeRequest\x1a\x1f.kontiki.v1.RestorePartResponse\x12U\n\x0e\x43ompleteBackup\x12 .kontiki.v1.FinishRestoreRequest\x1a!.kontiki.v1.FinishRestoreResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,28 +40,38 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_RECORDBACKUPREQUEST']._serialized_end=484
   _globals['_RECORDBACKUPRESPONSE']._serialized_start=486
   _globals['_RECORDBACKUPRESPONSE']._serialized_end=508
-  _globals['_READBACKUPREQUEST']._serialized_start=510
-  _globals['_READBACKUPREQUEST']._serialized_end=634
-  _globals['_KNOWNRANGE']._serialized_start=636
-  _globals['_KNOWNRANGE']._serialized_end=682
-  _globals['_BACKUPPART']._serialized_start=685
-  _globals['_BACKUPPART']._serialized_end=815
-  _globals['_BACKUPROW']._serialized_start=817
-  _globals['_BACKUPROW']._serialized_end=890
-  _globals['_BEGINRESTOREREQUEST']._serialized_start=892
-  _globals['_BEGINRESTOREREQUEST']._serialized_end=976
-  _globals['_BEGINRESTORERESPONSE']._serialized_start=978
-  _globals['_BEGINRESTORERESPONSE']._serialized_end=1043
-  _globals['_RESTOREDSHARD']._serialized_start=1045
-  _globals['_RESTOREDSHARD']._serialized_end=1108
-  _globals['_RESTOREPARTREQUEST']._serialized_start=1110
-  _globals['_RESTOREPARTREQUEST']._serialized_end=1228
-  _globals['_RESTOREPARTRESPONSE']._serialized_start=1230
-  _globals['_RESTOREPARTRESPONSE']._serialized_end=1266
-  _globals['_FINISHRESTOREREQUEST']._serialized_start=1268
-  _globals['_FINISHRESTOREREQUEST']._serialized_end=1352
-  _globals['_FINISHRESTORERESPONSE']._serialized_start=1354
-  _globals['_FINISHRESTORERESPONSE']._serialized_end=1377
-  _globals['_BACKUP']._serialized_start=1380
-  _globals['_BACKUP']._serialized_end=2022
+  _globals['_READBACKUPREQUEST']._serialized_start=511
+  _globals['_READBACKUPREQUEST']._serialized_end=652
+  _globals['_KNOWNRANGE']._serialized_start=654
+  _globals['_KNOWNRANGE']._serialized_end=700
+  _globals['_BACKUPPART']._serialized_start=703
+  _globals['_BACKUPPART']._serialized_end=833
+  _globals['_BACKUPROW']._serialized_start=835
+  _globals['_BACKUPROW']._serialized_end=908
+  _globals['_BEGINRESTOREREQUEST']._serialized_start=910
+  _globals['_BEGINRESTOREREQUEST']._serialized_end=994
+  _globals['_BEGINRESTORERESPONSE']._serialized_start=996
+  _globals['_BEGINRESTORERESPONSE']._serialized_end=1061
+  _globals['_RESTOREDSHARD']._serialized_start=1063
+  _globals['_RESTOREDSHARD']._serialized_end=1126
+  _globals['_RESTOREPARTREQUEST']._serialized_start=1128
+  _globals['_RESTOREPARTREQUEST']._serialized_end=1246
+  _globals['_RESTOREPARTRESPONSE']._serialized_start=1248
+  _globals['_RESTOREPARTRESPONSE']._serialized_end=1284
+  _globals['_FINISHRESTOREREQUEST']._serialized_start=1286
+  _globals['_FINISHRESTOREREQUEST']._serialized_end=1370
+  _globals['_FINISHRESTORERESPONSE']._serialized_start=1372
+  _globals['_FINISHRESTORERESPONSE']._serialized_end=1395
+  _globals['_STANDBYBACKUP']._serialized_start=1398
+  _globals['_STANDBYBACKUP']._serialized_end=1530
+  _globals['_DESCRIBESTANDBYREQUEST']._serialized_start=1532
+  _globals['_DESCRIBESTANDBYREQUEST']._serialized_end=1556
+  _globals['_DESCRIBESTANDBYRESPONSE']._serialized_start=1559
+  _globals['_DESCRIBESTANDBYRESPONSE']._serialized_end=1687
+  _globals['_FOLLOWBACKUPREQUEST']._serialized_start=1689
+  _globals['_FOLLOWBACKUPREQUEST']._serialized_end=1776
+  _globals['_REPLACERANGEREQUEST']._serialized_start=1778
+  _globals['_REPLACERANGEREQUEST']._serialized_end=1878
+  _globals['_BACKUP']._serialized_start=1881
+  _globals['_BACKUP']._serialized_end=2867
 # @@protoc_insertion_point(module_scope)

@@ -177,12 +177,17 @@ class ReadBackupRequest(google.protobuf.message.Message):
     NODE_ID_FIELD_NUMBER: builtins.int
     AFTER_FIELD_NUMBER: builtins.int
     KNOWN_FIELD_NUMBER: builtins.int
+    SECRETS_FIELD_NUMBER: builtins.int
     backup_id: builtins.bytes
     shard: builtins.int
     node_id: builtins.int
     """The node that holds the shard's copy."""
     after: builtins.bytes
     """Resume after the row with this key; empty: start at the first row."""
+    secrets: builtins.bool
+    """Keep the users' password hashes and access keys in the catalog's rows, for a standby. Requires
+    feature level 9 and the permission to alter access, and TLS if any user has a secret.
+    """
     @property
     def known(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___KnownRange]:
         """For an incremental backup: up to 4,096 consecutive key ranges whose rows the caller has. The
@@ -198,8 +203,9 @@ class ReadBackupRequest(google.protobuf.message.Message):
         node_id: builtins.int = ...,
         after: builtins.bytes = ...,
         known: collections.abc.Iterable[global___KnownRange] | None = ...,
+        secrets: builtins.bool = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["after", b"after", "backup_id", b"backup_id", "known", b"known", "node_id", b"node_id", "shard", b"shard"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["after", b"after", "backup_id", b"backup_id", "known", b"known", "node_id", b"node_id", "secrets", b"secrets", "shard", b"shard"]) -> None: ...
 
 global___ReadBackupRequest = ReadBackupRequest
 
@@ -423,3 +429,129 @@ class FinishRestoreResponse(google.protobuf.message.Message):
     ) -> None: ...
 
 global___FinishRestoreResponse = FinishRestoreResponse
+
+@typing.final
+class StandbyBackup(google.protobuf.message.Message):
+    """A backup of a standby's primary."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    BACKUP_ID_FIELD_NUMBER: builtins.int
+    CLUSTER_ID_FIELD_NUMBER: builtins.int
+    TIME_MS_FIELD_NUMBER: builtins.int
+    SHARD_COUNT_FIELD_NUMBER: builtins.int
+    BASE_ID_FIELD_NUMBER: builtins.int
+    BEHIND_MS_MAX_FIELD_NUMBER: builtins.int
+    backup_id: builtins.bytes
+    cluster_id: builtins.str
+    """The primary's cluster id."""
+    time_ms: builtins.int
+    """As in BeginBackupResponse."""
+    shard_count: builtins.int
+    """Number of shards in the backup, excluding the catalog."""
+    base_id: builtins.bytes
+    """The id of the complete backup whose unchanged ranges the standby keeps. Empty: all ranges are
+    replaced, which is possible in any state.
+    """
+    behind_ms_max: builtins.int
+    """The age of its data above which the standby counts as behind, for its metrics."""
+    def __init__(
+        self,
+        *,
+        backup_id: builtins.bytes = ...,
+        cluster_id: builtins.str = ...,
+        time_ms: builtins.int = ...,
+        shard_count: builtins.int = ...,
+        base_id: builtins.bytes = ...,
+        behind_ms_max: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["backup_id", b"backup_id", "base_id", b"base_id", "behind_ms_max", b"behind_ms_max", "cluster_id", b"cluster_id", "shard_count", b"shard_count", "time_ms", b"time_ms"]) -> None: ...
+
+global___StandbyBackup = StandbyBackup
+
+@typing.final
+class DescribeStandbyRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___DescribeStandbyRequest = DescribeStandbyRequest
+
+@typing.final
+class DescribeStandbyResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    BACKUP_FIELD_NUMBER: builtins.int
+    COMPLETE_MS_FIELD_NUMBER: builtins.int
+    PROMOTED_FIELD_NUMBER: builtins.int
+    complete_ms: builtins.int
+    """The point in time of the last backup that was applied completely, if any."""
+    promoted: builtins.bool
+    @property
+    def backup(self) -> global___StandbyBackup:
+        """Absent if the cluster has never been a standby."""
+
+    def __init__(
+        self,
+        *,
+        backup: global___StandbyBackup | None = ...,
+        complete_ms: builtins.int | None = ...,
+        promoted: builtins.bool = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_complete_ms", b"_complete_ms", "backup", b"backup", "complete_ms", b"complete_ms"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_complete_ms", b"_complete_ms", "backup", b"backup", "complete_ms", b"complete_ms", "promoted", b"promoted"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_complete_ms", b"_complete_ms"]) -> typing.Literal["complete_ms"] | None: ...
+
+global___DescribeStandbyResponse = DescribeStandbyResponse
+
+@typing.final
+class FollowBackupRequest(google.protobuf.message.Message):
+    """The response has no shards while the standby has fewer than the backup: call AddShards first."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    BACKUP_FIELD_NUMBER: builtins.int
+    FEATURE_LEVEL_FIELD_NUMBER: builtins.int
+    feature_level: builtins.int
+    """The backup's feature level."""
+    @property
+    def backup(self) -> global___StandbyBackup: ...
+    def __init__(
+        self,
+        *,
+        backup: global___StandbyBackup | None = ...,
+        feature_level: builtins.int = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["backup", b"backup"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["backup", b"backup", "feature_level", b"feature_level"]) -> None: ...
+
+global___FollowBackupRequest = FollowBackupRequest
+
+@typing.final
+class ReplaceRangeRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    PART_FIELD_NUMBER: builtins.int
+    AFTER_FIELD_NUMBER: builtins.int
+    LAST_KEY_FIELD_NUMBER: builtins.int
+    after: builtins.bytes
+    """The range begins after this key; empty: at the first row."""
+    last_key: builtins.bytes
+    """The range's last key; empty: the range extends to the end of the shard."""
+    @property
+    def part(self) -> global___RestorePartRequest:
+        """The rows. Part numbers begin at 0 with each backup. The catalog gets all its rows every time."""
+
+    def __init__(
+        self,
+        *,
+        part: global___RestorePartRequest | None = ...,
+        after: builtins.bytes = ...,
+        last_key: builtins.bytes = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["part", b"part"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["after", b"after", "last_key", b"last_key", "part", b"part"]) -> None: ...
+
+global___ReplaceRangeRequest = ReplaceRangeRequest

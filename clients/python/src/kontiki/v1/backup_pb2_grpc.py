@@ -56,6 +56,26 @@ class BackupStub(object):
                 request_serializer=kontiki_dot_v1_dot_backup__pb2.FinishRestoreRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_backup__pb2.FinishRestoreResponse.FromString,
                 )
+        self.DescribeStandby = channel.unary_unary(
+                '/kontiki.v1.Backup/DescribeStandby',
+                request_serializer=kontiki_dot_v1_dot_backup__pb2.DescribeStandbyRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_backup__pb2.DescribeStandbyResponse.FromString,
+                )
+        self.FollowBackup = channel.unary_unary(
+                '/kontiki.v1.Backup/FollowBackup',
+                request_serializer=kontiki_dot_v1_dot_backup__pb2.FollowBackupRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_backup__pb2.BeginRestoreResponse.FromString,
+                )
+        self.ReplaceRange = channel.unary_unary(
+                '/kontiki.v1.Backup/ReplaceRange',
+                request_serializer=kontiki_dot_v1_dot_backup__pb2.ReplaceRangeRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_backup__pb2.RestorePartResponse.FromString,
+                )
+        self.CompleteBackup = channel.unary_unary(
+                '/kontiki.v1.Backup/CompleteBackup',
+                request_serializer=kontiki_dot_v1_dot_backup__pb2.FinishRestoreRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_backup__pb2.FinishRestoreResponse.FromString,
+                )
 
 
 class BackupServicer(object):
@@ -126,6 +146,39 @@ class BackupServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DescribeStandby(self, request, context):
+        """A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
+        calls require feature level 9.
+
+        Returns the backup that a standby holds or is applying.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def FollowBackup(self, request, context):
+        """Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
+        current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
+        or has another base, or if the standby was promoted.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReplaceRange(self, request, context):
+        """Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CompleteBackup(self, request, context):
+        """Reports that a standby has all parts of its backup, so that it can be promoted.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_BackupServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -166,6 +219,26 @@ def add_BackupServicer_to_server(servicer, server):
             ),
             'FinishRestore': grpc.unary_unary_rpc_method_handler(
                     servicer.FinishRestore,
+                    request_deserializer=kontiki_dot_v1_dot_backup__pb2.FinishRestoreRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_backup__pb2.FinishRestoreResponse.SerializeToString,
+            ),
+            'DescribeStandby': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribeStandby,
+                    request_deserializer=kontiki_dot_v1_dot_backup__pb2.DescribeStandbyRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_backup__pb2.DescribeStandbyResponse.SerializeToString,
+            ),
+            'FollowBackup': grpc.unary_unary_rpc_method_handler(
+                    servicer.FollowBackup,
+                    request_deserializer=kontiki_dot_v1_dot_backup__pb2.FollowBackupRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_backup__pb2.BeginRestoreResponse.SerializeToString,
+            ),
+            'ReplaceRange': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReplaceRange,
+                    request_deserializer=kontiki_dot_v1_dot_backup__pb2.ReplaceRangeRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_backup__pb2.RestorePartResponse.SerializeToString,
+            ),
+            'CompleteBackup': grpc.unary_unary_rpc_method_handler(
+                    servicer.CompleteBackup,
                     request_deserializer=kontiki_dot_v1_dot_backup__pb2.FinishRestoreRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_backup__pb2.FinishRestoreResponse.SerializeToString,
             ),
@@ -312,6 +385,74 @@ class Backup(object):
             timeout=None,
             metadata=None):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Backup/FinishRestore',
+            kontiki_dot_v1_dot_backup__pb2.FinishRestoreRequest.SerializeToString,
+            kontiki_dot_v1_dot_backup__pb2.FinishRestoreResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def DescribeStandby(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Backup/DescribeStandby',
+            kontiki_dot_v1_dot_backup__pb2.DescribeStandbyRequest.SerializeToString,
+            kontiki_dot_v1_dot_backup__pb2.DescribeStandbyResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def FollowBackup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Backup/FollowBackup',
+            kontiki_dot_v1_dot_backup__pb2.FollowBackupRequest.SerializeToString,
+            kontiki_dot_v1_dot_backup__pb2.BeginRestoreResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def ReplaceRange(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Backup/ReplaceRange',
+            kontiki_dot_v1_dot_backup__pb2.ReplaceRangeRequest.SerializeToString,
+            kontiki_dot_v1_dot_backup__pb2.RestorePartResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def CompleteBackup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Backup/CompleteBackup',
             kontiki_dot_v1_dot_backup__pb2.FinishRestoreRequest.SerializeToString,
             kontiki_dot_v1_dot_backup__pb2.FinishRestoreResponse.FromString,
             options, channel_credentials,

@@ -83,6 +83,37 @@ class BackupStub:
     ]
     """Completes the restore after the last part. The cluster then serves the restored data."""
 
+    DescribeStandby: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.DescribeStandbyRequest,
+        kontiki.v1.backup_pb2.DescribeStandbyResponse,
+    ]
+    """A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
+    calls require feature level 9.
+
+    Returns the backup that a standby holds or is applying.
+    """
+
+    FollowBackup: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.FollowBackupRequest,
+        kontiki.v1.backup_pb2.BeginRestoreResponse,
+    ]
+    """Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
+    current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
+    or has another base, or if the standby was promoted.
+    """
+
+    ReplaceRange: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.ReplaceRangeRequest,
+        kontiki.v1.backup_pb2.RestorePartResponse,
+    ]
+    """Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored."""
+
+    CompleteBackup: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.FinishRestoreRequest,
+        kontiki.v1.backup_pb2.FinishRestoreResponse,
+    ]
+    """Reports that a standby has all parts of its backup, so that it can be promoted."""
+
 class BackupAsyncStub:
     """Backs up a whole cluster and restores it into a new one. `kontiki backup` uses this service and
     stores backups in a directory or an S3-compatible store. Rows are opaque to clients.
@@ -147,6 +178,37 @@ class BackupAsyncStub:
         kontiki.v1.backup_pb2.FinishRestoreResponse,
     ]
     """Completes the restore after the last part. The cluster then serves the restored data."""
+
+    DescribeStandby: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.DescribeStandbyRequest,
+        kontiki.v1.backup_pb2.DescribeStandbyResponse,
+    ]
+    """A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
+    calls require feature level 9.
+
+    Returns the backup that a standby holds or is applying.
+    """
+
+    FollowBackup: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.FollowBackupRequest,
+        kontiki.v1.backup_pb2.BeginRestoreResponse,
+    ]
+    """Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
+    current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
+    or has another base, or if the standby was promoted.
+    """
+
+    ReplaceRange: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.ReplaceRangeRequest,
+        kontiki.v1.backup_pb2.RestorePartResponse,
+    ]
+    """Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored."""
+
+    CompleteBackup: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.backup_pb2.FinishRestoreRequest,
+        kontiki.v1.backup_pb2.FinishRestoreResponse,
+    ]
+    """Reports that a standby has all parts of its backup, so that it can be promoted."""
 
 class BackupServicer(metaclass=abc.ABCMeta):
     """Backs up a whole cluster and restores it into a new one. `kontiki backup` uses this service and
@@ -228,5 +290,44 @@ class BackupServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.backup_pb2.FinishRestoreResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.FinishRestoreResponse]]:
         """Completes the restore after the last part. The cluster then serves the restored data."""
+
+    @abc.abstractmethod
+    def DescribeStandby(
+        self,
+        request: kontiki.v1.backup_pb2.DescribeStandbyRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.backup_pb2.DescribeStandbyResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.DescribeStandbyResponse]]:
+        """A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
+        calls require feature level 9.
+
+        Returns the backup that a standby holds or is applying.
+        """
+
+    @abc.abstractmethod
+    def FollowBackup(
+        self,
+        request: kontiki.v1.backup_pb2.FollowBackupRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.backup_pb2.BeginRestoreResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.BeginRestoreResponse]]:
+        """Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
+        current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
+        or has another base, or if the standby was promoted.
+        """
+
+    @abc.abstractmethod
+    def ReplaceRange(
+        self,
+        request: kontiki.v1.backup_pb2.ReplaceRangeRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.backup_pb2.RestorePartResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.RestorePartResponse]]:
+        """Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored."""
+
+    @abc.abstractmethod
+    def CompleteBackup(
+        self,
+        request: kontiki.v1.backup_pb2.FinishRestoreRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.backup_pb2.FinishRestoreResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.FinishRestoreResponse]]:
+        """Reports that a standby has all parts of its backup, so that it can be promoted."""
 
 def add_BackupServicer_to_server(servicer: BackupServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

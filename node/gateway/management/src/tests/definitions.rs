@@ -53,7 +53,7 @@ async fn definitions_with_unsupported_items_change_nothing() {
 #[tokio::test]
 async fn shovels_and_federation_can_be_skipped_and_are_listed() {
     let node = node().await;
-    let policy = |name, definition| json!({ "vhost": "/", "name": name, "pattern": "", "definition": definition });
+    let policy = |name, it| json!({ "vhost": "/", "name": name, "pattern": "", "definition": it });
     let body = json!({
         "parameters": [{ "vhost": "/", "component": "shovel", "name": "s", "value": "password" }],
         "policies": [

@@ -70,7 +70,7 @@ impl Replica {
             return Ok(None);
         }
         let state = rows.partition(self.partition)?;
-        Ok(state.filter(|state| state.is_live() && state.settings.cleanup_policy.compacts()))
+        Ok(state.filter(|state| state.is_live() && state.settings.is_compacted()))
     }
 
     /// Returns the partition's state; `None` if the partition is deleted or not compacted, or if

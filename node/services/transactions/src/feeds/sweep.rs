@@ -81,7 +81,7 @@ fn subscriptions(catalog: &Catalog) -> Vec<Target> {
 
 /// Returns the queues and dead-letter queues that this node leads.
 fn led_queues(service: &Feeds) -> BTreeMap<PartitionId, Target> {
-    let led: BTreeSet<ShardId> = service.node.led_shards().iter().map(Shard::id).collect();
+    let led: BTreeSet<ShardId> = service.node.maintained_shards().iter().map(Shard::id).collect();
     let mut found = BTreeMap::new();
     for Target { store, queue } in service.node.catalog.read(subscriptions) {
         let parked = service.queues.queue(&queue).ok().and_then(|(_, it)| it.dead_letter.clone());

@@ -60,7 +60,7 @@ pub(crate) fn change_batches(
 }
 
 fn compacts(state: &PartitionState) -> bool {
-    state.settings.cleanup_policy.compacts() && !state.kind.is_queue()
+    state.settings.is_compacted() && !state.kind.is_queue()
 }
 
 /// Validates all changes against the stored batches. Returns `None` if any is stale or invalid.

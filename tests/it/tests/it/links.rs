@@ -1,0 +1,108 @@
+//! One short run of push links, mirrors and standbys. `scripts/links` has the long ones.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpListener;
+use std::process::Child;
+
+use kontiki_client::{Client, Options, codes, latest};
+use kontiki_it::{Cluster, LaunchConfig, wait};
+use kontiki_records::{BatchBuilder, Compression, Limits};
+
+use crate::command_line::kontiki;
+use crate::damaged_batches::{expect_error, run, run_with};
+
+struct Link(Child);
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        let _ = (self.0.kill(), self.0.wait());
+    }
+}
+
+/// Starts an endpoint that responds with the request's five bytes in capitals.
+fn start_endpoint() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten().map(BufReader::new) {
+            let mut body = [0; 5];
+            (&mut stream).lines().map_while(Result::ok).find(String::is_empty);
+            stream.read_exact(&mut body).unwrap();
+            let head = b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 5\r\n\r\n";
+            stream.get_mut().write_all(&[&head[..], &body.to_ascii_uppercase()].concat()).unwrap();
+        }
+    });
+    url
+}
+
+/// Creates the mirror `old`, with one record at offset 7 and a gap up to offset 10.
+async fn create_mirror(cluster: &Cluster) -> kontiki_client::Admin {
+    let bootstrap = vec![cluster.addresses()[0].to_string()];
+    let admin = Client::new(Options { bootstrap, ..Options::default() }).unwrap().admin();
+    let mut sync = latest::SyncMirrorRequest::default();
+    (sync.topic, sync.source, sync.partitions) = ("old".to_owned(), "kafka/1".to_owned(), 1);
+    admin.latest().sync_mirror(sync.clone()).await.unwrap();
+    let mut builder = BatchBuilder::new(Limits::default());
+    builder.push(-1, None, Some(b"hello"), &[]).unwrap();
+    let mut append = latest::AppendMirrorRequest::default();
+    (append.topic, append.source) = (sync.topic, sync.source);
+    (append.start, append.end) = (Some(0), 10);
+    append.batches = vec![builder.finish(Compression::None, None).unwrap().at(7, 0).into_bytes()];
+    for _ in 0..2 {
+        assert_eq!(admin.latest().append_mirror(append.clone()).await.unwrap().end, 10);
+    }
+    append.source = "kafka/2".to_owned();
+    assert_eq!(admin.latest().append_mirror(append).await.unwrap_err().code, codes::NOT_A_MIRROR);
+    admin
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mirror_is_transformed_and_reaches_a_standby() {
+    let launch = |name| {
+        let config = Some("[cluster]\nshards = 1\n".to_owned());
+        Cluster::launch(name, 1, LaunchConfig { config, ..LaunchConfig::default() })
+    };
+    let (mut primary, standby) = tokio::join!(launch("primary"), launch("standby"));
+    let admin = create_mirror(&primary).await;
+    assert!(!run_with(&primary, "produce old", "local\n").status.success());
+    run(&primary, "topic create out --partitions 1");
+    let directory = standby.directory();
+    run(&standby, &format!("key generate {}/key", directory.display()));
+    std::fs::write(directory.join("secret"), "A".repeat(32)).unwrap();
+    let text = format!(
+        "listen = '127.0.0.1:0'\n\
+         [push.a]\ntopic = 'old'\nfrom = 'earliest'\noutput_topic = 'out'\nurl = '{}'\n\
+         secret_files = ['secret']\nallow_http = true\nallow_private = true\n\
+         [standby.b]\nstore = 'store'\nkey_file = 'key'\ninterval = '1s'\n\
+         primary.bootstrap = ['{}']\ncluster.bootstrap = ['{}']\n",
+        start_endpoint(),
+        primary.addresses()[0],
+        standby.addresses()[0]
+    );
+    let file = directory.join("links.toml").display().to_string();
+    std::fs::write(&file, text).unwrap();
+    let push = Link(kontiki(&primary, &["link", "run", &file, "a"]).spawn().unwrap());
+    assert_eq!(run(&primary, "consume out --from earliest --max-records 1"), "HELLO\n");
+    drop(push);
+
+    let mut promote = latest::PromoteMirrorRequest::default();
+    promote.topic = "old".to_owned();
+    admin.latest().promote_mirror(promote).await.unwrap();
+    assert!(run_with(&primary, "produce old", "local\n").status.success());
+    let records = run(&primary, "consume old --until-end --output json");
+    assert!(records.contains(r#""offset":7"#) && records.contains(r#""offset":10"#), "{records}");
+
+    let _link = Link(kontiki(&primary, &["link", "run", &file, "b"]).spawn().unwrap());
+    wait::until("a backup on the standby", || async {
+        let output = run_with(&standby, &format!("link status {file} b"), "").stdout;
+        let text = String::from_utf8_lossy(&output).into_owned();
+        if text.contains("a failover would lose") { Ok(()) } else { Err(text) }
+    })
+    .await;
+    let promote = format!("link promote {file} --primary-stopped");
+    expect_error(&standby, &promote, "the primary responds");
+    primary.node(1).kill();
+    run(&standby, &promote);
+    assert_eq!(run(&standby, "consume old --until-end --output json"), records);
+    assert_eq!(run(&standby, "consume out --until-end"), "HELLO\n");
+}
