@@ -399,6 +399,10 @@ pub struct ProposeRequest {
     /// 0: respond once the command is applied. 1: respond once it is in the leader's log.
     #[prost(uint32, tag = "6")]
     pub ack: u32,
+    /// Once a node has refused a proposal of a stream because it cannot lead the shard, it refuses the
+    /// shard's later ones of the same round. They would overtake the retry. 0: no order is needed.
+    #[prost(uint64, tag = "9")]
+    pub round: u64,
     /// A hint that the command may make a queue's messages deliverable. The leader can then lease them
     /// to waiting consumers right away, without first waiting for the command to commit.
     #[prost(oneof = "propose_request::Brings", tags = "7, 8")]

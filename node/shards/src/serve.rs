@@ -1,5 +1,6 @@
 //! Handles the requests of other nodes to the local replicas: proposals, reads and read barriers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ impl Node {
         let limit = self.options.route.forward_requests_max;
         let mut in_flight: FuturesUnordered<BoxFuture<'static, ProposeResponse>> =
             FuturesUnordered::new();
-        let mut open = true;
+        let (mut open, mut refused) = (true, RefusedRounds::default());
         while open || !in_flight.is_empty() {
             tokio::select! {
                 biased;
@@ -49,7 +50,7 @@ impl Node {
                 }
                 request = requests.message(), if open && in_flight.len() < limit => match request {
                     // Submit each proposal before reading the next one, to preserve their order.
-                    Ok(Some(request)) => in_flight.push(submit(&self, request)),
+                    Ok(Some(it)) => in_flight.push(submit_in_order(&self, &mut refused, it)),
                     Ok(None) => open = false,
                     Err(_) => return,
                 },
@@ -126,14 +127,43 @@ impl Node {
     }
 }
 
+/// The last round of each shard in which a stream's proposal was refused, and will be retried.
+#[derive(Default)]
+struct RefusedRounds(BTreeMap<ShardId, u64>);
+
+impl RefusedRounds {
+    /// Returns whether a proposal must be refused although this node could accept it.
+    fn would_overtake(&mut self, shard: ShardId, round: u64, can_accept: bool) -> bool {
+        if !can_accept {
+            self.0.insert(shard, round);
+        }
+        can_accept && round > 0 && self.0.get(&shard) == Some(&round)
+    }
+}
+
+fn submit_in_order(
+    node: &Node,
+    refused: &mut RefusedRounds,
+    request: ProposeRequest,
+) -> BoxFuture<'static, ProposeResponse> {
+    let shard = ShardId(request.shard);
+    let leads = node.raft.shard(shard).is_some_and(|it| it.role().leads && !it.has_failed());
+    let can_accept = leads && node.router.shortfall(shard).is_none();
+    if refused.would_overtake(shard, request.round, can_accept) {
+        let error = Error::not_leader(&format!("shard {shard}"), None);
+        return Box::pin(std::future::ready(rejection(request.correlation_id, &error)));
+    }
+    submit(node, request)
+}
+
+fn rejection(correlation_id: u64, error: &Error) -> ProposeResponse {
+    ProposeResponse { correlation_id, failure: Some(Failure::from(error)), reply: Bytes::new() }
+}
+
 fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeResponse> {
     let shard = ShardId(request.shard);
     let correlation_id = request.correlation_id;
-    let rejected = |error: &Error| ProposeResponse {
-        correlation_id,
-        failure: Some(Failure::from(error)),
-        reply: Bytes::new(),
-    };
+    let rejected = |error: &Error| rejection(correlation_id, error);
     let Some(replica) = node.raft.shard(shard) else {
         let response = rejected(&Error::not_leader(&format!("shard {shard}"), None));
         return Box::pin(std::future::ready(response));
@@ -172,11 +202,7 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
             Ok(Err(error)) => Error::propose(shard, &error),
             Err(_) => Error::outcome_unknown(&format!("the leader of shard {shard}")),
         };
-        ProposeResponse {
-            correlation_id,
-            failure: Some(Failure::from(&failure)),
-            reply: Bytes::new(),
-        }
+        rejection(correlation_id, &failure)
     })
 }
 
@@ -203,6 +229,21 @@ mod tests {
 
     use super::*;
     use crate::batch::{self, Record};
+
+    #[test]
+    fn a_new_leader_refuses_the_rest_of_a_round_that_it_has_refused_as_a_follower() {
+        let (mut refused, shard) = (RefusedRounds::default(), ShardId(1));
+        assert!(
+            !refused.would_overtake(shard, 4, true) && !refused.would_overtake(shard, 4, false)
+        );
+        assert!(refused.would_overtake(shard, 4, true));
+        assert!(!refused.would_overtake(shard, 5, true));
+        assert!(!refused.would_overtake(ShardId(2), 4, true));
+        // An older node sends no round.
+        assert!(
+            !refused.would_overtake(shard, 0, false) && !refused.would_overtake(shard, 0, true)
+        );
+    }
 
     #[test]
     fn only_a_transfer_from_a_purged_queue_is_rejected() {

@@ -147,10 +147,13 @@ async fn a_leader_sends_a_copy_instead_of_an_entry_that_it_cannot_repair() {
     cluster.store(1..60, PAYLOAD_BYTES).await;
     cluster.corrupt(0, 1);
     cluster.delete(1..2).await;
+    // Until then, the other follower could still repair the batch.
+    cluster.wait_equal(1, 0).await;
     cluster.start(2).await;
     cluster.wait_equal(2, 0).await;
     cluster.assert_readable(2, 2..60);
-    assert!(cluster.shard(0).role().ready && cluster.sent_payloads(0) >= 58);
+    assert!(cluster.shard(0).role().ready);
+    assert!(cluster.sent_payloads(0) >= 58, "{}", cluster.sent_payloads(0));
 }
 
 #[tokio::test]

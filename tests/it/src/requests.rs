@@ -115,7 +115,9 @@ fn put_field(
         Type::String if field.name() == "contract" => text(b"{}"),
         Type::String if field.name() == "mode" => text(b"READWRITE"),
         Type::String if field.name() == "transaction_id" => text(TRANSACTION_ID),
-        Type::String | Type::Bytes if field.name() == "backup_id" => text(&[b'x'; 16]),
+        Type::String | Type::Bytes if matches!(field.name(), "backup_id" | "base_id") => {
+            text(&[b'x'; 16])
+        }
         Type::String | Type::Bytes => text(b"x"),
         // Repeated numbers are packed into one length-delimited field.
         Type::Uint32 | Type::Uint64 | Type::Int64 | Type::Enum

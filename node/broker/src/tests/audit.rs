@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use kontiki_access::{Credentials, NewUser, UserChange};
+use kontiki_log::mirror::MirrorRange;
 use kontiki_state::partition::ProducerEpoch;
+use kontiki_state::restore::Standby;
 use kontiki_storage::id::{NodeId, ProducerId, ShardId};
 
 use super::exchanges::{bound, publication};
@@ -118,6 +120,37 @@ async fn skip_batches(session: &Session) {
     call! {
         session.skip_damaged("x", 0, 0);
         session.skip_damaged("jobs", 0, 0);
+    }
+}
+
+async fn use_links(session: &Session) {
+    let spec = kontiki_topics::mirrors::MirrorSpec {
+        topic: topics::NewTopic {
+            topic: x(),
+            partitions: 1,
+            settings: BTreeMap::new(),
+            validate_only: false,
+            if_not_exists: false,
+            queue: None,
+        },
+        source: x(),
+        reset: Vec::new(),
+        kafka_configs: Default::default(),
+    };
+    let (primary, base, complete_ms) = (x(), None, None);
+    let standby =
+        Standby { primary, time_ms: 1, shard_count: 0, base, behind_ms_max: 1, complete_ms };
+    let (part, range) = ((ShardId::CATALOG, 0), Default::default());
+    call! {
+        session.sync_mirror(spec);
+        session.append_mirror(MirrorRange { topic: x(), ..Default::default() });
+        session.copy_offsets("x", 1, Vec::new());
+        session.promote_mirror("x");
+        session.read_backup_secrets(BACKUP, NodeId(9), Bytes::new(), true);
+        session.describe_standby();
+        session.follow_backup(BACKUP, standby, 0);
+        session.replace_range(BACKUP, part, range, (Vec::new(), 0), true);
+        session.complete_backup(BACKUP, BTreeMap::new());
     }
 }
 
@@ -296,6 +329,7 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         Box::pin(use_events(&session)).await;
         Box::pin(use_schemas(&session)).await;
         Box::pin(skip_batches(&session)).await;
+        Box::pin(use_links(&session)).await;
         assert!(Box::pin(session.preview_route("x", publication("", ""))).await.is_err());
         assert!(session.add_node(NodeId(9), "").await.is_err());
         let entries = file.take(&broker);
@@ -319,6 +353,7 @@ async fn every_change_and_nothing_else_is_logged_once_in_every_protocol() {
         let session = broker.session(Listener::unnamed(protocol), Client::anonymous());
         create_jobs(&broker, &mut file).await;
         Box::pin(skip_batches(&session)).await;
+        Box::pin(use_links(&session)).await;
         Box::pin(change_data(&session)).await;
         Box::pin(read_and_write(&session)).await;
         Box::pin(use_transactions(&session, prepared(&broker).await)).await;

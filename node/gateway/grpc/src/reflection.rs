@@ -278,7 +278,7 @@ mod tests {
                 "5: extension of \"\" not found",
                 "kontiki/v1/queue.proto",
                 "kontiki/v1/errors.proto",
-                "18",
+                "19",
                 "3: message_request is not set",
             ]
         );

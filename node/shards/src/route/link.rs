@@ -1,6 +1,6 @@
 //! Forwards proposals to one other node over a single stream. Responses may arrive out of order.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -40,6 +40,16 @@ struct State {
     /// of the first proposal after an idle period.
     last_response: Option<Instant>,
     in_flight: HashMap<u64, InFlightProposal>,
+    /// The last round of each shard that has lost its stream. Its later proposals would overtake
+    /// the retries on a new stream.
+    broken_rounds: BTreeMap<ShardId, u64>,
+}
+
+impl State {
+    fn break_round(&mut self, shard: ShardId, round: u64) {
+        let broken = self.broken_rounds.entry(shard).or_default();
+        *broken = round.max(*broken);
+    }
 }
 
 /// A proposal that has no response yet.
@@ -47,6 +57,7 @@ struct State {
 struct InFlightProposal {
     stream: u64,
     shard: ShardId,
+    round: u64,
     bytes: usize,
     /// Whether the proposal may have reached the other node.
     sent: bool,
@@ -86,7 +97,7 @@ impl Link {
     pub(super) fn send(
         self: &Arc<Self>,
         router: &Router,
-        shard: ShardId,
+        (shard, round): (ShardId, u64),
         request: &Request,
     ) -> Result<oneshot::Receiver<Result<Bytes, Error>>, Error> {
         let options = &router.0.options;
@@ -116,6 +127,9 @@ impl Link {
                 }
                 // There is no stream, or it has just closed: open a new one.
                 Some(Err(TrySendError::Closed(_))) | None => {
+                    let old =
+                        Vec::from_iter(state.in_flight.values().map(|it| (it.shard, it.round)));
+                    old.into_iter().for_each(|(shard, round)| state.break_round(shard, round));
                     let (sender, receiver) = mpsc::channel(limit);
                     state.stream += 1;
                     state.queue = Some(sender);
@@ -124,6 +138,9 @@ impl Link {
                 }
             }
         };
+        if state.broken_rounds.get(&shard) == Some(&round) {
+            return Err(Error::unreachable(self.node, "its connection was lost"));
+        }
         let number = state.next;
         state.next += 1;
         let now = Instant::now();
@@ -139,6 +156,7 @@ impl Link {
                 Ack::Accepted => 1,
             },
             brings: request.options.brings.map(wire),
+            round,
         };
         slot.send(message);
         let (responder, receiver) = oneshot::channel();
@@ -147,9 +165,10 @@ impl Link {
             state.last_response = Some(now);
         }
         state.bytes += bytes;
-        state
-            .in_flight
-            .insert(number, InFlightProposal { stream, shard, bytes, sent: false, responder });
+        state.in_flight.insert(
+            number,
+            InFlightProposal { stream, shard, round, bytes, sent: false, responder },
+        );
         Ok(receiver)
     }
 
@@ -180,6 +199,7 @@ impl Link {
             let ended: Vec<InFlightProposal> =
                 state.in_flight.extract_if(|_, open| which(open)).map(|(_, open)| open).collect();
             state.bytes -= ended.iter().map(|open| open.bytes).sum::<usize>();
+            ended.iter().for_each(|open| state.break_round(open.shard, open.round));
             ended
         };
         for open in ended {

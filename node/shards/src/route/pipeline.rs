@@ -39,7 +39,7 @@ struct State {
     /// The sequence number of the next proposal.
     next: u64,
     /// Counts leader changes, so that a late response from a previous leader is recognized and does
-    /// not change `in_flight`.
+    /// not change `in_flight`. Retries also begin a new round, once nothing is in flight.
     round: u64,
     /// Number of proposals in flight to the current leader.
     in_flight: usize,
@@ -114,7 +114,7 @@ impl Pipeline {
         let Some(leader) = leader.filter(|_| can_send) else {
             return self.enqueue(router, &mut state, number, request);
         };
-        match self.submit(router, leader, &request) {
+        match self.submit(router, (leader, state.round), &request) {
             Ok(receiver) => {
                 state.leader = Some(leader);
                 state.in_flight += 1;
@@ -164,7 +164,7 @@ impl Pipeline {
     fn submit(
         &self,
         router: &Router,
-        leader: NodeId,
+        (leader, round): (NodeId, u64),
         request: &Request,
     ) -> Result<ResponseReceiver, Error> {
         if leader != router.0.node {
@@ -174,7 +174,10 @@ impl Pipeline {
             }
             let link = router.link(leader);
             let link = link.ok_or_else(|| Error::unreachable(leader, "its address is unknown"))?;
-            return link.send(router, self.shard, request).map(ResponseReceiver::Remote);
+            // On the wire, round 0 is that of older nodes.
+            return link
+                .send(router, (self.shard, round + 1), request)
+                .map(ResponseReceiver::Remote);
         }
         let subject = format_args!("shard {}", self.shard).to_string();
         let replica = router.0.raft.shard(self.shard);
@@ -382,7 +385,7 @@ impl Pipeline {
         let dequeued = waiting.into_iter().map(|(number, waiting)| {
             router.leave_waiting();
             let QueuedProposal { request, responder } = waiting;
-            let receiver = self.submit(router, leader, &request);
+            let receiver = self.submit(router, (leader, round), &request);
             DequeuedProposal {
                 position: PipelinePosition { number, round },
                 leader,

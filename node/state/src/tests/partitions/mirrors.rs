@@ -109,6 +109,9 @@ fn only_the_source_changes_a_mirror_until_its_promotion() {
 #[test]
 fn the_encoding_is_frozen() {
     let command = shard::Command::from(Command::AppendMirrored(range(1, &[2], 9)));
-    assert_eq!(hex(&command.encode()), "MIRROR");
+    assert_eq!(
+        hex(&command.encode()),
+        "0182008182181881870101098183028602020506038300f4f4f40004f4"
+    );
     assert_eq!(shard::Command::decode(&command.encode()), Ok(command));
 }

@@ -105,5 +105,11 @@ fn the_encodings_are_frozen() {
     let replace = RestoreCommand::Replace { backup: id(1), number: 3, after, last, rows };
     let commands = [follow(2, Some(1)), replace, RestoreCommand::Complete { backup: id(1) }];
     let found = commands.map(|it| crate::tests::frozen::hex(&crate::codec::encode(1, &it)));
-    assert_eq!(found, ["A", "B", "C"]);
+    let (one, two) = ("01".repeat(16), "02".repeat(16));
+    let expected = [
+        format!("018204828150{two}85636f6c6402028150{one}19ea60"),
+        format!("018205858150{one}034101410280"),
+        format!("018206818150{one}"),
+    ];
+    assert_eq!(found, expected);
 }
