@@ -19,8 +19,8 @@ from kafka import file_for
 from push import create_queue, send
 
 MIRROR_MAKER = (
-    "org.apache.kafka:connect-mirror:4.4.0",
-    "org.apache.kafka:connect-runtime:4.4.0",
+    "org.apache.kafka:connect-mirror:4.3.2",
+    "org.apache.kafka:connect-runtime:4.3.2",
 )
 PARTITIONS, RECORD_BYTES = 6, 1000
 BACKLOG_MB = int(os.environ.get("LINKS_BACKLOG_MB", 1000))

@@ -37,20 +37,21 @@ impl Node {
         responses: mpsc::Sender<Result<ProposeResponse, Status>>,
     ) {
         let limit = self.options.route.forward_requests_max;
-        let mut in_flight: FuturesUnordered<BoxFuture<'static, ProposeResponse>> =
-            FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         let (mut open, mut refused) = (true, RefusedRounds::default());
         while open || !in_flight.is_empty() {
             tokio::select! {
+                // A refusal must be recorded before the next proposal is read.
                 biased;
-                Some(response) = in_flight.next(), if !in_flight.is_empty() => {
+                Some((round, response)) = in_flight.next(), if !in_flight.is_empty() => {
+                    refused.record(round, &response);
                     if responses.send(Ok(response)).await.is_err() {
                         return;
                     }
                 }
                 request = requests.message(), if open && in_flight.len() < limit => match request {
                     // Submit each proposal before reading the next one, to preserve their order.
-                    Ok(Some(it)) => in_flight.push(submit_in_order(&self, &mut refused, it)),
+                    Ok(Some(it)) => in_flight.push(submit_in_order(&self, &refused, it)),
                     Ok(None) => open = false,
                     Err(_) => return,
                 },
@@ -129,31 +130,37 @@ impl Node {
 
 /// The last round of each shard in which a stream's proposal was refused, and will be retried.
 #[derive(Default)]
-struct RefusedRounds(BTreeMap<ShardId, u64>);
+struct RefusedRounds(BTreeMap<u32, u64>);
+
+/// The shard and the round of a proposal.
+type Round = (u32, u64);
 
 impl RefusedRounds {
-    /// Returns whether a proposal must be refused although this node could accept it.
-    fn would_overtake(&mut self, shard: ShardId, round: u64, can_accept: bool) -> bool {
-        if !can_accept {
-            self.0.insert(shard, round);
+    fn record(&mut self, (shard, round): Round, response: &ProposeResponse) {
+        if response.failure.clone().is_some_and(|failure| Error::from(failure).is_failover()) {
+            let refused = self.0.entry(shard).or_default();
+            *refused = round.max(*refused);
         }
-        can_accept && round > 0 && self.0.get(&shard) == Some(&round)
+    }
+
+    fn contains(&self, (shard, round): Round) -> bool {
+        round > 0 && self.0.get(&shard) == Some(&round)
     }
 }
 
 fn submit_in_order(
     node: &Node,
-    refused: &mut RefusedRounds,
+    refused: &RefusedRounds,
     request: ProposeRequest,
-) -> BoxFuture<'static, ProposeResponse> {
-    let shard = ShardId(request.shard);
-    let leads = node.raft.shard(shard).is_some_and(|it| it.role().leads && !it.has_failed());
-    let can_accept = leads && node.router.shortfall(shard).is_none();
-    if refused.would_overtake(shard, request.round, can_accept) {
-        let error = Error::not_leader(&format!("shard {shard}"), None);
-        return Box::pin(std::future::ready(rejection(request.correlation_id, &error)));
-    }
-    submit(node, request)
+) -> impl Future<Output = (Round, ProposeResponse)> + use<> {
+    let round = (request.shard, request.round);
+    let response = if refused.contains(round) {
+        let error = Error::not_leader(&format!("shard {}", request.shard), None);
+        Box::pin(std::future::ready(rejection(request.correlation_id, &error)))
+    } else {
+        submit(node, request)
+    };
+    async move { (round, response.await) }
 }
 
 fn rejection(correlation_id: u64, error: &Error) -> ProposeResponse {
@@ -231,18 +238,18 @@ mod tests {
     use crate::batch::{self, Record};
 
     #[test]
-    fn a_new_leader_refuses_the_rest_of_a_round_that_it_has_refused_as_a_follower() {
-        let (mut refused, shard) = (RefusedRounds::default(), ShardId(1));
-        assert!(
-            !refused.would_overtake(shard, 4, true) && !refused.would_overtake(shard, 4, false)
-        );
-        assert!(refused.would_overtake(shard, 4, true));
-        assert!(!refused.would_overtake(shard, 5, true));
-        assert!(!refused.would_overtake(ShardId(2), 4, true));
-        // An older node sends no round.
-        assert!(
-            !refused.would_overtake(shard, 0, false) && !refused.would_overtake(shard, 0, true)
-        );
+    fn a_refusal_that_will_be_retried_ends_its_round() {
+        let (mut refused, not_leader) =
+            (RefusedRounds::default(), Error::not_leader("shard", None));
+        refused.record((1, 4), &ProposeResponse::default());
+        refused.record((1, 4), &rejection(0, &Error::outcome_unknown("the leader")));
+        assert!(!refused.contains((1, 4)));
+        // An older node sends round 0.
+        for round in [(1, 4), (1, 3), (2, 0)] {
+            refused.record(round, &rejection(0, &not_leader));
+        }
+        let found = [(1, 4), (1, 5), (2, 4), (2, 0)].map(|round| refused.contains(round));
+        assert_eq!(found, [true, false, false, false]);
     }
 
     #[test]

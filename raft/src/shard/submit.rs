@@ -504,7 +504,7 @@ impl InFlightEntry {
     }
 
     fn complete(self, result: ClientWriteResult<Types>) {
-        let Some(pending) = self.take_waiters() else { return };
+        let Some(mut pending) = self.take_waiters() else { return };
         match result {
             Ok(response) => {
                 let id = response.log_id;
@@ -517,6 +517,14 @@ impl InFlightEntry {
             }
             Err(error) => {
                 let error = propose_error(&error);
+                if matches!(error, ProposeError::NotLeader { .. }) {
+                    // A leader without a lease refuses too. It may have one for the next entry,
+                    // whose commands would then overtake the retries of these.
+                    let mut queue = self.submitter.lock();
+                    queue.commands.clear();
+                    queue.bytes = 0;
+                    pending.append(&mut queue.waiters);
+                }
                 pending.into_iter().for_each(|pending| pending.finish(Err(error.clone())));
             }
         }
