@@ -1,16 +1,19 @@
 //! A standby link: backs up the primary at intervals, and applies each backup to the standby.
 
+use std::io;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kontiki_archive::standby::{self, State};
 use kontiki_archive::{CreatedBackup, Error as BackupError, Manifest, Target};
 use kontiki_client::{Admin, Client, codes, v1};
 use kontiki_encryption::KeyFile;
 use serde::Deserialize;
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use toml::Spanned;
@@ -42,6 +45,7 @@ pub(crate) struct Section {
 
 pub(crate) struct Standby {
     primary: Client,
+    primary_addresses: Vec<String>,
     standby: Admin,
     store: String,
     keys: KeyFile,
@@ -88,6 +92,7 @@ impl Section {
         let behind_min = if self.behind_max.is_none() { 3 * interval } else { Duration::ZERO };
         Ok(Standby {
             primary: loader.client(name, Some(&self.primary))?,
+            primary_addresses: loader.addresses(&self.primary)?.unwrap_or_default(),
             standby: loader.client(name, Some(&self.cluster))?.admin(),
             store,
             keys: keys.map_err(|error| loader.error(&self.key_file, error))?,
@@ -306,7 +311,14 @@ impl Standby {
         // Only the errors of a node have a code.
         let is_from_node = |error: &kontiki_client::Error| error.code != 0;
         let responds = async {
+            let connections = join_all(self.primary_addresses.iter().map(TcpStream::connect));
+            let is_refused = |it: &io::Result<_>| {
+                it.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::ConnectionRefused)
+            };
+            // The client would retry until the timeout.
+            let has_no_process = async { connections.await.iter().all(is_refused).then_some(()) };
             tokio::select! {
+                Some(()) = has_no_process => false,
                 result = Box::pin(primary) => result.as_ref().map_or_else(is_from_node, |_| true),
                 it = trouble.wait_for(|it| it.as_ref().is_some_and(is_from_node)) => it.is_ok(),
             }
