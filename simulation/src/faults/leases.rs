@@ -37,6 +37,37 @@ struct PendingRestart {
     followers: Vec<u32>,
     /// The time at which one of `followers` restarts.
     at: Ms,
+    cut: Option<PendingCut>,
+}
+
+/// The isolation of the other followers from the leader.
+struct PendingCut {
+    rivals: Vec<u32>,
+    is_one_way: bool,
+    at: Ms,
+}
+
+/// The time for which the writers are cut off before the followers are.
+const QUIET_MS: Ms = 300;
+
+impl PendingRestart {
+    fn isolate_rivals(&mut self, cluster: &mut Cluster, number: usize) {
+        let Some(cut) = self.cut.take_if(|cut| cluster.now() >= cut.at) else { return };
+        cluster.heal_links(number);
+        for rival in &cut.rivals {
+            cluster.cut(&host(self.leader), &host(*rival), number);
+            if !cut.is_one_way {
+                cluster.cut(&host(*rival), &host(self.leader), number);
+            }
+        }
+        // Keep writes from reaching the leader. The isolated followers' logs then stay up to date,
+        // so they can win an election.
+        for writer in cluster.writer_hosts() {
+            for node in self.followers.iter().chain([&self.leader]) {
+                cluster.cut(&writer, &host(*node), number);
+            }
+        }
+    }
 }
 
 impl Fault for RestartInLease {
@@ -51,30 +82,27 @@ impl Fault for RestartInLease {
         let is_one_way = self.rng.random_bool(0.3);
         let rivals: Vec<u32> =
             cluster.members().filter(|node| *node != leader && !others.contains(node)).collect();
-        for rival in &rivals {
-            cluster.cut(&host(leader), &host(*rival), number);
-            if !is_one_way {
-                cluster.cut(&host(*rival), &host(leader), number);
-            }
-        }
-        // Keep writes from reaching the leader. The isolated followers' logs then stay up to date,
-        // so they can win an election.
+        // A follower that lacks an entry which was in flight at the cut cannot win an election.
+        let members: Vec<u32> = cluster.members().collect();
         for writer in cluster.writer_hosts() {
-            for node in others.iter().chain([&leader]) {
-                cluster.cut(&writer, &host(*node), number);
-            }
+            members.iter().for_each(|node| cluster.cut(&writer, &host(*node), number));
         }
+        let cut_at = cluster.now() + QUIET_MS;
         // Schedule the restart for when the isolated followers start an election: after the
         // leader's lease and their election timeout.
         let raft = &cluster.params.raft;
-        let at = cluster.now() + 2 * raft.election_timeout_ms_max + raft.heartbeat_ms + 200;
+        let at = cut_at + 2 * raft.election_timeout_ms_max + raft.heartbeat_ms + 200;
         let detail =
             format!("shard {shard}: leader n{leader} reaches {others:?} but not {rivals:?}");
-        self.pending = Some(PendingRestart { shard, leader, followers: others, at });
+        let cut = Some(PendingCut { rivals, is_one_way, at: cut_at });
+        self.pending = Some(PendingRestart { shard, leader, followers: others, at, cut });
         Ok(detail)
     }
 
     fn tick(&mut self, cluster: &mut Cluster, number: usize) {
+        if let Some(pending) = &mut self.pending {
+            pending.isolate_rivals(cluster, number);
+        }
         let Some(pending) = self.pending.take_if(|pending| cluster.now() >= pending.at) else {
             return;
         };
