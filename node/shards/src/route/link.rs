@@ -144,21 +144,7 @@ impl Link {
         let number = state.next;
         state.next += 1;
         let now = Instant::now();
-        let left = request.options.deadline.saturating_duration_since(now);
-        let message = ProposeRequest {
-            correlation_id: number,
-            shard: shard.0,
-            command: request.command.clone(),
-            payloads: request.payloads.clone(),
-            timeout_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
-            ack: match request.options.ack {
-                Ack::Applied => 0,
-                Ack::Accepted => 1,
-            },
-            brings: request.options.brings.map(wire),
-            round,
-        };
-        slot.send(message);
+        slot.send(message(number, (shard, round), request, now));
         let (responder, receiver) = oneshot::channel();
         let stream = state.stream;
         if state.in_flight.is_empty() {
@@ -233,6 +219,28 @@ impl Link {
         };
         // Ignore the error: the caller may have stopped waiting for the result.
         let _ = open.responder.send(result);
+    }
+}
+
+fn message(
+    correlation_id: u64,
+    (shard, round): (ShardId, u64),
+    request: &Request,
+    now: Instant,
+) -> ProposeRequest {
+    let left = request.options.deadline.saturating_duration_since(now);
+    ProposeRequest {
+        correlation_id,
+        shard: shard.0,
+        command: request.command.clone(),
+        payloads: request.payloads.clone(),
+        timeout_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
+        ack: match request.options.ack {
+            Ack::Applied => 0,
+            Ack::Accepted => 1,
+        },
+        brings: request.options.brings.map(wire),
+        round,
     }
 }
 
