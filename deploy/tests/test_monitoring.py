@@ -67,7 +67,7 @@ def test_every_metric_is_there() -> None:
 
 
 def test_alerts_are_few_and_lead_to_a_runbook() -> None:
-    assert len(ALERTS) <= 27
+    assert len(ALERTS) <= 26
     index = (RUNBOOKS / "README.md").read_text()
     for rule in ALERTS:
         name, severity = rule["alert"], rule["labels"]["severity"]

@@ -224,20 +224,6 @@ groups:
           summary: The cluster has no backup from the last {{ $value | humanizeDuration }}
           runbook_url: docs/runbooks/backup-old.md
 
-      # A standby's nodes report its delay too, because its link may be gone.
-      - alert: KontikiLinkBehind
-        expr: |
-          min without (instance, pod) (
-            (kontiki_link_behind_seconds > bool kontiki_link_behind_limit_seconds) + kontiki_link_problems
-          ) > 0
-            or min without (instance, pod) (kontiki_standby_behind_seconds - kontiki_standby_behind_limit_seconds) > 0
-            or max without (instance, pod) (up{job="kontiki-link"}) == 0
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: '{{ with $labels.link }}Link {{ . }}{{ else }}A link{{ end }} is behind, failing or stopped'
-          runbook_url: docs/runbooks/links.md
-
   - name: kontiki-clients
     rules:
       # Clients transparently retry isolated failures, such as those during a restart.
@@ -358,12 +344,19 @@ groups:
         expr: |
           max without (instance, pod) (kontiki_broker_subscription_behind_seconds) > 3600
             or max without (instance, pod) (kontiki_broker_group_behind_seconds) > 3600
+            or min without (instance, pod) (
+              (kontiki_link_behind_seconds > bool kontiki_link_behind_limit_seconds) + kontiki_link_problems
+            ) > 0
+            or min without (instance, pod) (kontiki_standby_behind_seconds - kontiki_standby_behind_limit_seconds) > 0
+            or max without (instance, pod) (up{job="kontiki-link"}) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: >-
+            {{ if or $labels.subscription $labels.group -}}
             {{ with $labels.subscription }}Subscription {{ . }}{{ else }}Group {{ $labels.group }}{{ end }}
             is {{ $value | humanizeDuration }} behind
+            {{- else }}{{ with $labels.link }}Link {{ . }}{{ else }}A link{{ end }} is behind, failing or stopped{{ end }}
           runbook_url: docs/runbooks/consumers-behind.md
 
       # The threshold is the default of broker.transactions.timeout_ms_max. An older transaction is

@@ -606,16 +606,16 @@ tests:
       - {series: 'kontiki_standby_behind_limit_seconds{namespace="primary", instance="a"}', values: 0x30}
       - {series: 'up{job="kontiki-link", instance="c"}', values: 1x10 0x20}
     alert_rule_test:
-      - {eval_time: 15m, alertname: KontikiLinkBehind, exp_alerts: []}
-      - eval_time: 20m
-        alertname: KontikiLinkBehind
+      - {eval_time: 24m, alertname: KontikiConsumersBehind, exp_alerts: []}
+      - eval_time: 29m
+        alertname: KontikiConsumersBehind
         exp_alerts:
           - exp_labels: {severity: warning, link: slow}
-            exp_annotations: {summary: "Link slow is behind, failing or stopped", runbook_url: docs/runbooks/links.md}
+            exp_annotations: {summary: "Link slow is behind, failing or stopped", runbook_url: docs/runbooks/consumers-behind.md}
           - exp_labels: {severity: warning, link: failing}
-            exp_annotations: {summary: "Link failing is behind, failing or stopped", runbook_url: docs/runbooks/links.md}
+            exp_annotations: {summary: "Link failing is behind, failing or stopped", runbook_url: docs/runbooks/consumers-behind.md}
           - exp_labels: {severity: warning, namespace: standby}
-            exp_annotations: &link {summary: "A link is behind, failing or stopped", runbook_url: docs/runbooks/links.md}
+            exp_annotations: &link {summary: "A link is behind, failing or stopped", runbook_url: docs/runbooks/consumers-behind.md}
           - {exp_labels: {severity: warning, job: kontiki-link}, exp_annotations: *link}
 
   # The node `good` has a few failures, which then stop.
