@@ -65,4 +65,4 @@ pub use self::node::{RaftNode, RaftNodeConfig, Suspension};
 pub use self::options::{InvalidOption, Options};
 pub use self::probe::{AppliedEntry, NoProbe, Probe};
 pub use self::replica::ApplyLock;
-pub use self::shard::{Applied, Pending, Role, Shard, Status};
+pub use self::shard::{Applied, Pending, Role, Sequence, Shard, Status};

@@ -202,6 +202,24 @@ struct CommandQueue {
     /// For each in-flight log entry, its [`InFlightEntry`] number and the callers that wait for it.
     entries: Vec<(u64, Vec<CommandWaiter>)>,
     next_entry_id: u64,
+    /// Counts the calls of [`Self::refuse_all`].
+    refusals: u64,
+}
+
+impl CommandQueue {
+    /// Removes all queued commands, which their callers may retry.
+    fn refuse_all(&mut self) -> Vec<CommandWaiter> {
+        self.commands.clear();
+        (self.bytes, self.refusals) = (0, self.refusals + 1);
+        std::mem::take(&mut self.waiters)
+    }
+}
+
+/// Commands that must not overtake each other. After the leader has refused any command, it refuses
+/// the rest of a sequence too, because its caller may not have seen that refusal yet.
+#[derive(Debug, Default)]
+pub struct Sequence {
+    refusals: Option<u64>,
 }
 
 /// Queues a shard's commands and proposes them in batches.
@@ -261,6 +279,7 @@ impl Submitter {
         progress: &Progress,
         command: Bytes,
         payloads: Vec<Bytes>,
+        sequence: &mut Sequence,
     ) -> Pending {
         if progress.has_failed() {
             return Pending::rejected(ProposeError::Failed { shard: self.0.shard });
@@ -292,6 +311,9 @@ impl Submitter {
         if queue.closed {
             drop(queue);
             pending.finish(Err(ProposeError::Stopping));
+        } else if *sequence.refusals.get_or_insert(queue.refusals) != queue.refusals {
+            drop(queue);
+            pending.finish(Err(ProposeError::NotLeader { leader: None }));
         } else {
             queue.commands.push(command);
             queue.waiters.push(pending);
@@ -319,9 +341,7 @@ impl Submitter {
     pub(crate) fn abandon(&self) {
         let (queued, entries) = {
             let mut queue = self.lock();
-            queue.commands.clear();
-            queue.bytes = 0;
-            (std::mem::take(&mut queue.waiters), std::mem::take(&mut queue.entries))
+            (queue.refuse_all(), std::mem::take(&mut queue.entries))
         };
         for pending in entries.into_iter().flat_map(|(_, pending)| pending) {
             pending.finish(Err(ProposeError::Unknown));
@@ -520,10 +540,7 @@ impl InFlightEntry {
                 if matches!(error, ProposeError::NotLeader { .. }) {
                     // A leader without a lease refuses too. It may have one for the next entry,
                     // whose commands would then overtake the retries of these.
-                    let mut queue = self.submitter.lock();
-                    queue.commands.clear();
-                    queue.bytes = 0;
-                    pending.append(&mut queue.waiters);
+                    pending.extend(self.submitter.lock().refuse_all());
                 }
                 pending.into_iter().for_each(|pending| pending.finish(Err(error.clone())));
             }
@@ -557,7 +574,17 @@ fn propose_error(error: &ClientWriteError<Types>) -> ProposeError {
 impl super::Shard {
     /// Queues a command with its payloads. Commands enter the log in call order.
     pub fn submit(&self, command: Bytes, payloads: Vec<Bytes>) -> Pending {
-        self.0.submitter.submit(&self.0.progress, command, payloads)
+        self.submit_in(&mut Sequence::default(), command, payloads)
+    }
+
+    /// Like [`Self::submit`], for the next command of a sequence.
+    pub fn submit_in(
+        &self,
+        sequence: &mut Sequence,
+        command: Bytes,
+        payloads: Vec<Bytes>,
+    ) -> Pending {
+        self.0.submitter.submit(&self.0.progress, command, payloads, sequence)
     }
 
     /// Records how many followers are low on disk space; pass 0 if the other replicas form a
@@ -566,3 +593,6 @@ impl super::Shard {
         self.0.submitter.0.full_followers.store(nodes, Ordering::Relaxed);
     }
 }
+
+#[cfg(test)]
+mod tests;

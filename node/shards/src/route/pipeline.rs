@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::poll_fn;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_raft::Sequence;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -54,6 +55,22 @@ struct State {
     /// The node that last rejected a proposal, and when. Proposals are not sent to that node again
     /// immediately.
     last_rejection: Option<(NodeId, Instant)>,
+    /// The last round in which another node rejected a proposal.
+    rejected_round: Option<u64>,
+    /// The in-flight proposals, if this node is their leader.
+    sequence: Sequence,
+}
+
+/// A completed wait for the in-flight proposals: the next leader, and the abandoned one, if any.
+type Waited = (Option<NodeId>, Option<NodeId>);
+
+impl State {
+    /// Whether the waiting proposals must wait for the in-flight ones, given the previous wait.
+    fn must_wait(&self, wait @ (_, former): Waited, waited: Option<Waited>) -> bool {
+        // A leader rejects the rest of such a round, which ends only when nothing is in flight.
+        let is_rejected = former.is_none() && self.rejected_round == Some(self.round);
+        self.in_flight > 0 && (is_rejected || waited != Some(wait))
+    }
 }
 
 #[derive(Debug)]
@@ -114,7 +131,10 @@ impl Pipeline {
         let Some(leader) = leader.filter(|_| can_send) else {
             return self.enqueue(router, &mut state, number, request);
         };
-        match self.submit(router, (leader, state.round), &request) {
+        if state.in_flight == 0 {
+            state.sequence = Sequence::default();
+        }
+        match self.submit(router, &mut state, leader, &request) {
             Ok(receiver) => {
                 state.leader = Some(leader);
                 state.in_flight += 1;
@@ -164,7 +184,8 @@ impl Pipeline {
     fn submit(
         &self,
         router: &Router,
-        (leader, round): (NodeId, u64),
+        state: &mut State,
+        leader: NodeId,
         request: &Request,
     ) -> Result<ResponseReceiver, Error> {
         if leader != router.0.node {
@@ -176,13 +197,17 @@ impl Pipeline {
             let link = link.ok_or_else(|| Error::unreachable(leader, "its address is unknown"))?;
             // On the wire, round 0 is that of older nodes.
             return link
-                .send(router, (self.shard, round + 1), request)
+                .send(router, (self.shard, state.round + 1), request)
                 .map(ResponseReceiver::Remote);
         }
-        let subject = format_args!("shard {}", self.shard).to_string();
-        let replica = router.0.raft.shard(self.shard);
-        let replica = replica.ok_or_else(|| Error::not_leader(&subject, None))?;
-        let pending = replica.submit(request.command.clone(), request.payloads.clone());
+        let Some(replica) = router.0.raft.shard(self.shard) else {
+            return Err(Error::not_leader(&format!("shard {}", self.shard), None));
+        };
+        let pending = replica.submit_in(
+            &mut state.sequence,
+            request.command.clone(),
+            request.payloads.clone(),
+        );
         if let Some(brings) = request.options.brings {
             router.0.queues.submitted(&replica, brings);
         }
@@ -216,6 +241,9 @@ impl Pipeline {
         let mut state = self.lock();
         state.waiting.insert(position.number, QueuedProposal { request, responder });
         state.last_rejection = Some((leader, Instant::now()));
+        if leader != router.0.node {
+            state.rejected_round = state.rejected_round.max(Some(position.round));
+        }
         self.start_drain(router, &mut state);
         drop(state);
         self.completed(position);
@@ -262,14 +290,11 @@ impl Pipeline {
     /// Waits for the in-flight proposals, then sends the waiting ones to the current leader.
     async fn drain(self: Arc<Self>, router: Router) {
         let mut attempt = 0;
-        // The new leader for which this task has already waited out the old leader's in-flight
-        // proposals.
-        let mut waited_for = None;
+        let mut waited = None;
         loop {
             self.expire(&router);
             let candidate = router.candidate(self.shard, attempt);
-            let has_waited = waited_for.is_some() && waited_for == candidate;
-            match self.next_step(&router, candidate, has_waited) {
+            match self.next_step(&router, candidate, waited) {
                 DrainStep::Done => return,
                 DrainStep::Wait => {
                     attempt += 1;
@@ -277,7 +302,7 @@ impl Pipeline {
                 }
                 DrainStep::WaitInFlight(former) => {
                     self.wait_for_former_leader(&router, former).await;
-                    waited_for = candidate;
+                    waited = Some((candidate, former));
                 }
                 DrainStep::SendTo(leader) => {
                     let dequeued = self.send_waiting(&router, leader);
@@ -290,7 +315,12 @@ impl Pipeline {
         }
     }
 
-    fn next_step(&self, router: &Router, candidate: Option<NodeId>, has_waited: bool) -> DrainStep {
+    fn next_step(
+        &self,
+        router: &Router,
+        candidate: Option<NodeId>,
+        waited: Option<Waited>,
+    ) -> DrainStep {
         let known = router.leader(self.shard);
         let pause = Duration::from_millis(router.0.options.retry_ms);
         let mut state = self.lock();
@@ -304,8 +334,9 @@ impl Pipeline {
         let Some(leader) = candidate.map(|it| presumed.unwrap_or(it)) else {
             return DrainStep::Wait;
         };
-        if state.in_flight > 0 && !has_waited {
-            return DrainStep::WaitInFlight(state.leader.filter(|_| moved));
+        let former = state.leader.filter(|_| moved);
+        if state.must_wait((candidate, former), waited) {
+            return DrainStep::WaitInFlight(former);
         }
         let just_rejected = state
             .last_rejection
@@ -375,7 +406,7 @@ impl Pipeline {
             state.leader = Some(leader);
             state.in_flight = 0;
         }
-        state.draining = false;
+        (state.draining, state.sequence) = (false, Sequence::default());
         let waiting = std::mem::take(&mut state.waiting);
         state.in_flight += waiting.len();
         let round = state.round;
@@ -385,7 +416,7 @@ impl Pipeline {
         let dequeued = waiting.into_iter().map(|(number, waiting)| {
             router.leave_waiting();
             let QueuedProposal { request, responder } = waiting;
-            let receiver = self.submit(router, (leader, round), &request);
+            let receiver = self.submit(router, &mut state, leader, &request);
             DequeuedProposal {
                 position: PipelinePosition { number, round },
                 leader,
@@ -443,5 +474,30 @@ impl Router {
 
     fn known_link(&self, node: NodeId) -> Option<Arc<super::Link>> {
         self.0.links.lock().expect("nothing panics under this lock").get(&node).cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OLD: Option<NodeId> = Some(NodeId(1));
+    const NEW: Option<NodeId> = Some(NodeId(2));
+
+    #[test]
+    fn a_rejected_round_ends_before_the_same_leader_gets_retries() {
+        let mut state = State { in_flight: 1, round: 3, ..State::default() };
+        assert!(!state.must_wait((OLD, None), Some((OLD, None))));
+        state.rejected_round = Some(3);
+        assert!(state.must_wait((OLD, None), Some((OLD, None))));
+        assert!(!state.must_wait((NEW, OLD), Some((NEW, OLD))), "a new leader begins a new round");
+        state.in_flight = 0;
+        assert!(!state.must_wait((OLD, None), None));
+    }
+
+    #[test]
+    fn a_presumed_leader_is_abandoned_once_another_is_known() {
+        let state = State { in_flight: 1, ..State::default() };
+        assert!(state.must_wait((NEW, OLD), Some((NEW, None))));
     }
 }
