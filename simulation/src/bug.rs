@@ -48,6 +48,7 @@ impl Bug {
             ) => Profile::Conservation,
             Self::Queues(StateMutant::HealthIgnoresReplicas) => Profile::Membership,
             Self::Queues(StateMutant::RestoreReusesIds) => Profile::Restore,
+            Self::Queues(StateMutant::MirrorClosesGaps) => Profile::Moves,
             Self::Queues(StateMutant::GrowthRehashesGroups) => Profile::Growth,
             Self::Queues(
                 StateMutant::CompactionDropsLatest | StateMutant::CompactionTombstoneGoesFirst,

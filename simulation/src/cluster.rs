@@ -4,10 +4,12 @@
 //! Modules: `node` (one node), `net` (its connections), `clock` (its clock), `operator` (admin
 //! requests), `links` (network partitions), `health` (health checks), `dump` (disk contents),
 //! `logs` (log capture), `outages` (when nodes were down or cut off), `addresses` (peer address
-//! resolution), `capacity` (small disks) and `payloads` (unreadable payloads).
+//! resolution), `capacity` (small disks), `payloads` (unreadable payloads) and `clients` (their
+//! hosts).
 
 mod addresses;
 mod capacity;
+mod clients;
 mod clock;
 mod dump;
 mod health;
@@ -27,6 +29,7 @@ use kontiki_storage::memory::CrashRetention;
 use turmoil::Sim;
 
 pub use self::addresses::Addresses;
+pub use self::clients::ClientHost;
 pub use self::logs::capture as capture_logs;
 pub use self::net::{Connector, TracedStream};
 pub use self::node::{AMQP_PORT, CLIENT_PORT, KAFKA_PORT, Node, PEER_PORT, Probes, host};
@@ -107,7 +110,7 @@ pub struct Cluster {
     links: links::Links,
     sim: Sim<'static>,
     down: BTreeMap<u32, Ms>,
-    clients: Vec<String>,
+    clients: clients::ClientHosts,
 }
 
 impl Cluster {
@@ -145,7 +148,7 @@ impl Cluster {
             lingering: params.keeps_removed_nodes.then(Vec::new),
             links: links::Links::default(),
             down: BTreeMap::new(),
-            clients: Vec::new(),
+            clients: BTreeMap::new(),
             sim,
             trace,
             params,
@@ -163,16 +166,6 @@ impl Cluster {
         let node = Arc::new(node);
         self.nodes.insert(id, Arc::clone(&node));
         self.sim.host(host(id), move || Arc::clone(&node).run_process());
-    }
-
-    /// Adds a client on its own host.
-    pub fn add_client(
-        &mut self,
-        name: &str,
-        work: impl Future<Output = turmoil::Result> + 'static,
-    ) {
-        self.clients.push(name.to_owned());
-        self.sim.client(name, work);
     }
 
     /// Advances simulated time by one millisecond, stops nodes that have hit a fatal error, and
@@ -339,15 +332,7 @@ impl Cluster {
     #[must_use]
     pub fn other_hosts(&self, id: u32) -> Vec<String> {
         let nodes = self.nodes.keys().filter(|node| **node != id).map(|node| host(*node));
-        nodes.chain(self.clients.iter().cloned()).collect()
-    }
-
-    /// Returns the host names of the clients that modify data.
-    #[must_use]
-    pub fn writer_hosts(&self) -> Vec<String> {
-        let kinds = self.params.clients.iter().enumerate();
-        let writes = kinds.filter(|(_, kind)| !kind.is_read_only());
-        writes.map(|(index, _)| format!("c{}", index + 1)).collect()
+        nodes.chain(self.clients.keys().cloned()).collect()
     }
 
     /// Whether a fault may be injected into this node without exceeding the limit on nodes that are

@@ -1,6 +1,7 @@
 //! One run: bootstraps the cluster, runs clients and faults, repairs all faults, lets the clients
 //! finish, reads all data, and runs the checks on the collected evidence.
 
+mod counts;
 mod growth;
 mod moves;
 mod restore;
@@ -17,10 +18,10 @@ use tokio::sync::watch;
 use self::restore::RestartableClient;
 use crate::bug::Bug;
 use crate::check::{self, Evidence, FinalLog, Replica, RunEnd, ScenarioRecord, Violation};
-use crate::cluster::{AdminCommand, CLIENT_PORT, Cluster, Connector, LAG_MAX, host};
+use crate::cluster::{AdminCommand, CLIENT_PORT, ClientHost, Cluster, Connector, LAG_MAX, host};
 use crate::entropy::{self, EPOCH_S, derive_seed};
 use crate::faults::{Nemesis, Scenario};
-use crate::history::{ClientId, Ms, Outcome, Recorder};
+use crate::history::{ClientId, Ms, Recorder};
 use crate::profile::{Profile, SeedParams};
 use crate::report::{Plan, RunResult};
 use crate::trace::Trace;
@@ -90,7 +91,7 @@ pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evide
             None => Ok(()),
         });
     let (hash, events) = trace.hash();
-    let operations = operations(&run.evidence);
+    let operations = counts::operations(&run.evidence);
     let finished = RunResult {
         seed: spec.seed,
         profile: spec.profile.name().to_owned(),
@@ -127,6 +128,7 @@ struct Run {
     clients: Vec<(String, ClientResult)>,
 }
 
+type ClientFuture = futures_util::future::LocalBoxFuture<'static, Result<(), String>>;
 type ClientResult = Arc<Mutex<Option<Result<(), String>>>>;
 
 fn result_of(cell: &ClientResult) -> Option<Result<(), String>> {
@@ -325,12 +327,15 @@ impl Run {
 
     /// Adds a client and keeps its result.
     fn add(&mut self, name: String, work: impl Future<Output = Result<(), String>> + 'static) {
+        self.add_on(ClientHost::Readers, name, Box::pin(work));
+    }
+
+    fn add_on(&mut self, host: ClientHost, name: String, work: ClientFuture) {
         let cell = ClientResult::default();
-        self.clients.push((name.clone(), Arc::clone(&cell)));
-        self.cluster.add_client(&name, async move {
+        self.clients.push((name, Arc::clone(&cell)));
+        self.cluster.add_client(host, async move {
             let done = work.await;
             *cell.lock().unwrap_or_else(PoisonError::into_inner) = Some(done);
-            Ok(())
         });
     }
 
@@ -376,10 +381,8 @@ impl Run {
         let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "operator"));
         let (client, operator) = (self.client("operator", &mut rng), self.cluster.operator.clone());
         let direct = self.direct("operator");
-        self.cluster.add_client("operator", async move {
-            operator.run(client, direct).await;
-            Ok(())
-        });
+        self.cluster
+            .add_client(ClientHost::Readers, async move { operator.run(client, direct).await });
     }
 
     fn add_workload(&mut self, id: ClientId, kind: Workload) {
@@ -392,8 +395,10 @@ impl Run {
         let context = self.context(id, &name, pace);
         if self.awaits_restore() && kind.is_restartable() {
             self.add_restartable(name, kind, context);
-        } else {
+        } else if kind.is_read_only() {
             self.add(name, workload::run(kind, context));
+        } else {
+            self.add_on(ClientHost::Writers(id.0), name, Box::pin(workload::run(kind, context)));
         }
     }
 
@@ -563,34 +568,4 @@ impl Run {
             faults: self.nemesis.plan(),
         }
     }
-
-    fn event_counts(&self) -> BTreeMap<String, u64> {
-        let mut seen = self.cluster.event_counts.clone();
-        let mut count = |event: &str| *seen.entry(event.to_owned()).or_default() += 1;
-        for probe in &self.evidence.probes {
-            match probe.deed {
-                check::ReplicaEvent::Leads { .. } => count("replica became leader"),
-                check::ReplicaEvent::Installed { .. } => count("snapshot installed"),
-                check::ReplicaEvent::Opened { next } if next > 0 => {
-                    count("replica opened with state")
-                }
-                check::ReplicaEvent::Opened { .. } | check::ReplicaEvent::Applied { .. } => {}
-            }
-        }
-        seen
-    }
-}
-
-fn operations(evidence: &Evidence) -> BTreeMap<String, u64> {
-    let mut counts = BTreeMap::new();
-    for op in &evidence.history.ops {
-        let outcome = match &op.returned {
-            Some((_, Outcome::Ok(_))) => "ok",
-            Some((_, Outcome::Rejected(_))) => "refused",
-            Some((_, Outcome::Unknown(_))) => "unknown",
-            None => "unfinished",
-        };
-        *counts.entry(format!("{} {outcome}", op.call.name())).or_default() += 1;
-    }
-    counts
 }

@@ -16,6 +16,7 @@ mod growth;
 mod kafka;
 mod ledger;
 mod load;
+mod mirror;
 mod moves;
 mod pipelined;
 mod probe;
@@ -179,6 +180,8 @@ pub enum Workload {
     PartitionMover,
     /// Produces on a stream, with many records in flight and without sequence numbers.
     PipelinedProducer,
+    /// Copies a log with gaps into a mirror through two links, and promotes it.
+    MirrorLinks,
 }
 
 impl Workload {
@@ -388,6 +391,7 @@ pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
         Workload::Schemas => Box::pin(schemas::run(context)).await,
         Workload::ShardAdder => Box::pin(growth::run(context)).await?,
         Workload::PartitionMover => Box::pin(moves::run(context)).await?,
+        Workload::MirrorLinks => Box::pin(mirror::run(context)).await?,
         Workload::PipelinedProducer => Box::pin(pipelined::run(context)).await,
     }
     Ok(())

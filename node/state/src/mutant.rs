@@ -112,6 +112,8 @@ pub enum Mutant {
     SchemasFailureUntracked,
     /// Group names are hashed to all shards, so groups lose their state when shards are added.
     GrowthRehashesGroups,
+    /// A mirror stores a batch at its log end, instead of at the offset that it has in the source.
+    MirrorClosesGaps,
 }
 
 /// Whether this deliberate bug is enabled in this process.

@@ -40,7 +40,7 @@ struct Feature {
 /// Returns all features. Those that change how records are stored are the most frequent, and those
 /// that cost the most time or exclude many faults are the least frequent.
 fn features() -> impl Iterator<Item = Feature> {
-    let table: [(&'static str, u64, &'static [Workload]); 19] = [
+    let table: [(&'static str, u64, &'static [Workload]); 20] = [
         ("compaction", 75, Suite::Compaction.clients()),
         ("compression", 75, &[Workload::CodecChanger]),
         ("units", 75, Suite::Units.clients()),
@@ -56,6 +56,7 @@ fn features() -> impl Iterator<Item = Feature> {
         ("streams", 40, Suite::Streams.clients()),
         ("groups", 40, Suite::Groups.clients()),
         ("amqp", 40, Suite::Amqp.clients()),
+        ("mirrors", 40, &[Workload::MirrorLinks]),
         ("ledgers", 40, &super::LEDGER_CLIENTS),
         ("connected-consumers", 30, &consumers::CLIENTS),
         ("growth", 30, Suite::Growth.clients()),

@@ -7,6 +7,7 @@ use futures_util::future::{AbortHandle, abortable};
 
 use super::{CLIENTS_MS, Run};
 use crate::check::Violation;
+use crate::cluster::ClientHost;
 use crate::history::{ClientId, Outcome};
 use crate::profile::Profile;
 use crate::trace::Event;
@@ -39,7 +40,7 @@ impl Run {
         let (id, recorder, trace) = (context.id, context.recorder.clone(), context.trace.clone());
         let (work, kill) = abortable(Box::pin(workload::run(kind, context)));
         self.restartable.push(RestartableClient { id, kind, kill: Some(kill) });
-        self.add(name, async move {
+        let killable = Box::pin(async move {
             if let Ok(result) = work.await {
                 return result;
             }
@@ -51,6 +52,7 @@ impl Run {
             }
             Ok(())
         });
+        self.add_on(ClientHost::Dedicated(id.0), name, killable);
     }
 
     /// Wipes all disks once the restoring client asks for it, and restarts the killed clients once

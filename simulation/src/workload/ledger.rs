@@ -9,6 +9,7 @@ pub(super) mod deletions;
 pub(super) mod limits;
 pub(super) mod producers;
 pub(super) mod restore;
+mod standby;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -251,6 +251,7 @@ impl Workload {
             | Self::CodecChanger
             | Self::PartitionMover
             | Self::PipelinedProducer
+            | Self::MirrorLinks
             | Self::OffsetProber
             | Self::QueueSender
             | Self::QueueWorker

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_client::{Admin, Error, v1};
 use rand::Rng as _;
 
-use super::{Context, Lease, Ledger, RETRY_PAUSE, Settlement, retry};
+use super::{Context, Lease, Ledger, RETRY_PAUSE, Settlement, retry, standby};
 use crate::history::{LedgerCall, OpResponse};
 use crate::workload::RestorePhase;
 use crate::workload::direct::failure;
@@ -15,9 +15,9 @@ use crate::workload::direct::failure;
 const QUEUE: &str = "restored";
 const TOPIC: &str = "restored-log";
 
-struct Backup {
-    begun: v1::BeginBackupResponse,
-    shards: Vec<(u32, Vec<v1::BackupPart>)>,
+pub(super) struct Backup {
+    pub begun: v1::BeginBackupResponse,
+    pub shards: Vec<(u32, Vec<v1::BackupPart>)>,
 }
 
 pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
@@ -30,6 +30,12 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         let node = ledger.any_node();
         producers.extend(ledger.init_producer(node).await);
         producers = append(&mut ledger, producers).await;
+    }
+    let mut earlier = None;
+    if ledger.context.rng.random_bool(0.4) {
+        ledger.context.pause().await;
+        earlier = Some(retry("backup", async || back_up(&ledger.context).await).await?);
+        leases.extend(send_and_receive(&mut ledger).await);
     }
     ledger.context.pause().await;
     let_suites_work(&mut ledger.context).await;
@@ -48,7 +54,10 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
 
     ledger.context.restore.enter(RestorePhase::Replacing);
     ledger.context.restore.wait_for(RestorePhase::Replaced, RETRY_PAUSE).await;
-    retry("restore", async || restore(&admin, &backup).await).await?;
+    match &earlier {
+        Some(earlier) => standby::restore(&admin, earlier, &backup).await?,
+        None => retry("restore", async || restore(&admin, &backup).await).await?,
+    }
     ledger.context.restore.enter(RestorePhase::Restored);
     ledger.record(LedgerCall::Restore, OpResponse::Done).await;
 

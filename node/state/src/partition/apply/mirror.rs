@@ -10,6 +10,7 @@ use super::append::{self, OFFSET_MAX};
 use super::skip::NO_PRODUCER;
 use super::{ApplyError, Context};
 use crate::effect::Effect;
+use crate::mutant::{self, Mutant};
 use crate::partition::mirror::{
     AppendMirrored, BATCHES_MAX, MirrorProgress, MirrorReply, MirroredBatch,
 };
@@ -41,7 +42,9 @@ pub(super) fn apply(
         append::put_row(batch, key::batch(space, partition, base_offset), &row);
     };
     for (mirrored, payload) in command.batches.iter().zip(payloads) {
-        store(state, batch, mirrored.base_offset, row_of(mirrored, payload.clone(), stamp));
+        let closes_gap = mutant::is(Mutant::MirrorClosesGaps);
+        let base_offset = if closes_gap { state.log_end_offset } else { mirrored.base_offset };
+        store(state, batch, base_offset, row_of(mirrored, payload.clone(), stamp));
     }
     // Consumers cannot pass a gap at the end of a log, but they all skip markers.
     if state.log_end_offset < end {
