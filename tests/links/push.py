@@ -1,7 +1,9 @@
 """Push links, against endpoints on loopback."""
 
 import json
+import os
 import ssl
+import threading
 import time
 from collections import Counter
 
@@ -10,6 +12,8 @@ from _endpoint import Endpoint, new_secret
 from _harness import HOST, equal
 from _links import Cluster, Guide, Link, same_items, until
 from _servers import free_ports
+
+OUTAGE_SECONDS = int(os.environ.get("LINKS_OUTAGE_SECONDS", 120))
 
 
 def create_queue(cluster, name, *settings):
@@ -231,6 +235,33 @@ def check_outage(folder):
         equal({path for path, _, _ in endpoint.requests}, {"/a"})
 
 
+def check_long_outage(folder):
+    """Trap 3: refused connections use no attempt, and timeouts only those of probes."""
+    recovered, bodies = threading.Event(), [str(n) for n in range(500)]
+    silent = Endpoint(folder, lambda *_: recovered.wait() and 204)
+    down = Endpoint(folder, lambda *_: 204)
+    silent.webhook = down.webhook
+    with Cluster(folder / "cluster", 1) as cluster, silent:
+        text = down.table("down", queue='"down"')
+        text += silent.table("silent", queue='"silent"', timeout='"5s"', concurrency=4)
+        for name in "down", "silent":
+            create_queue(cluster, name, "attempts_max=1")
+            send(cluster, name, bodies)
+        with Link(folder, text, cluster).run() as link:
+            time.sleep(OUTAGE_SECONDS)
+            probes = len(silent.requests)
+            recovered.set()
+            with down:
+                link.await_idle("down")
+                link.await_idle("silent")
+        equal((count(cluster, "down.dead"), len(down.requests)), (0, len(bodies)))
+        equal(len(set(silent.bodies("silent"))), len(bodies))
+        lost = count(cluster, "silent.dead")
+        # Eight requests open the breaker, whose pause reaches 15 s after six probes.
+        assert 0 < lost <= probes <= 8 + 6 + OUTAGE_SECONDS / 15, (lost, probes)
+        print(f"  {OUTAGE_SECONDS} s of timeouts used {lost} attempts")
+
+
 def check_poison(folder):
     """With default queue settings, messages that always fail do not stop the others."""
 
@@ -256,6 +287,25 @@ def check_poison(folder):
             until("a dead letter", lambda: count(cluster, "missing.dead") == 1)
             link.await_idle("missing")
             link.await_problem("HTTP status 500", "errors")
+
+
+def check_refused_run(folder):
+    """Hundreds of refused messages in a row do not block those behind them."""
+
+    def respond(_path, _headers, body):
+        return 204 if body == b"good" else 404
+
+    with (
+        Cluster(folder / "cluster", 1) as cluster,
+        Endpoint(folder, respond) as endpoint,
+    ):
+        create_queue(cluster, "in", "attempts_max=1")
+        send(cluster, "in", ["gone"] * 300 + ["good"] * 50)
+        text = endpoint.table("a", queue='"in"', concurrency=128)
+        with Link(folder, text, cluster).run():
+            until(
+                "the good messages", lambda: endpoint.bodies("a").count(b"good") >= 50
+            )
 
 
 def check_invalid_outputs(folder):

@@ -165,7 +165,9 @@ impl Follower<'_> {
             }
         }
         let (mut plans, before) = (plans?, describe(self.standby).await?);
-        if is_complete(&before) {
+        if let Some(current) = before.backup.as_ref().filter(|_| is_complete(&before)) {
+            // This changes nothing, but refuses a newer feature level before the download.
+            follow(self.standby, current, level).await?;
             for (shard, changes) in next.manifest.shards.iter().zip(&plans) {
                 let mut parts = PartReader::new(&next, shard);
                 for change in changes {

@@ -64,6 +64,13 @@ impl Migration {
                  stop its producers, and copy those records yourself"
             )));
         }
+        if let Some(topic) = mirrors.promoted.keys().next() {
+            notice(&format!(
+                "warning: {} topics, such as {topic}, were already promoted; if applications have \
+                 written to them in Kontiki, later records in the source cannot be detected",
+                mirrors.promoted.len()
+            ));
+        }
         Ok(format!("Promoted {count} topics; start the applications with Kontiki's addresses"))
     }
 

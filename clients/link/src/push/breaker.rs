@@ -1,7 +1,7 @@
 //! The circuit breaker of a push link. While it is open, only one message at a time probes the
 //! endpoint, so that an outage does not use up the attempts of the others.
 
-use std::collections::VecDeque;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use kontiki_client::Backoff;
@@ -10,7 +10,9 @@ use tokio::time::Instant;
 /// The breaker opens when this many different messages fail in a row.
 const FAILURES_MAX: usize = 5;
 /// Maximum number of remembered messages that have failed.
-const SUSPECTS_MAX: usize = 256;
+const SUSPECTS_MAX: usize = 16_384;
+/// Maximum of [`Breaker::probe_depth`].
+const PROBE_DEPTH_MAX: usize = 1_024;
 const PAUSE_MS_MIN: u64 = 500;
 const PAUSE_MS_MAX: u64 = 30_000;
 
@@ -21,14 +23,17 @@ pub(super) struct Breaker {
     /// The time of the next probe, while the breaker is open.
     pause: Option<(Instant, Backoff)>,
     is_probing: bool,
-    /// The messages whose last request has failed, oldest first. They are poor probes, because they
+    /// The messages whose last request has failed, by id. They are poor probes, because they
     /// may be the cause, and the queue delivers them first.
-    suspects: VecDeque<Suspect>,
+    suspects: HashMap<String, Suspect>,
+    /// The rank of the latest suspect.
+    last_rank: u64,
+    failed_probes: u32,
 }
 
 #[derive(Debug)]
 struct Suspect {
-    message_id: String,
+    rank: u64,
     /// Whether a probe with another message has succeeded since.
     is_at_fault: bool,
 }
@@ -54,29 +59,36 @@ impl Breaker {
     /// Records that the endpoint has handled a message, even if it has rejected it.
     pub(super) fn handled(&mut self, message_id: &str) {
         self.failed.clear();
-        self.suspects.retain(|it| it.message_id != message_id);
+        self.suspects.remove(message_id);
     }
 
     /// Records that a request for a message has failed. Returns whether the message is at fault.
     pub(super) fn suspect(&mut self, message_id: &str) -> bool {
-        let known = self.rank(message_id).and_then(|at| self.suspects.remove(at));
-        let is_at_fault = known.is_some_and(|it| it.is_at_fault);
+        let is_at_fault = self.suspects.remove(message_id).is_some_and(|it| it.is_at_fault);
         if self.suspects.len() == SUSPECTS_MAX {
-            self.suspects.pop_front();
+            self.suspects.retain(|_, it| self.last_rank - it.rank < SUSPECTS_MAX as u64 / 2);
         }
-        self.suspects.push_back(Suspect { message_id: message_id.to_owned(), is_at_fault });
+        self.last_rank += 1;
+        self.suspects.insert(message_id.to_owned(), Suspect { rank: self.last_rank, is_at_fault });
         is_at_fault
     }
 
     /// The best probe has the lowest rank, and a message that has not failed has none.
-    pub(super) fn rank(&self, message_id: &str) -> Option<usize> {
-        self.suspects.iter().position(|it| it.message_id == message_id)
+    pub(super) fn rank(&self, message_id: &str) -> Option<u64> {
+        self.suspects.get(message_id).map(|it| it.rank)
+    }
+
+    /// Returns the position in the queue from which the next probe is taken. It grows, because the
+    /// endpoint may refuse only a long run of messages, such as those of a deleted tenant.
+    pub(super) fn probe_depth(&self) -> usize {
+        4_usize.saturating_pow(self.failed_probes).min(PROBE_DEPTH_MAX)
     }
 
     /// Records that a probe was handled and settled.
     pub(super) fn close(&mut self) {
-        self.suspects.iter_mut().for_each(|it| it.is_at_fault = true);
-        *self = Self { suspects: std::mem::take(&mut self.suspects), ..Self::default() };
+        self.suspects.values_mut().for_each(|it| it.is_at_fault = true);
+        let (suspects, last_rank) = (std::mem::take(&mut self.suspects), self.last_rank);
+        *self = Self { suspects, last_rank, ..Self::default() };
     }
 
     /// Records a failure that the message may have caused. Returns whether the breaker is open.
@@ -98,6 +110,7 @@ impl Breaker {
         let pause = if is_new || is_probe { backoff.next(0) } else { Duration::ZERO };
         *until = (*until).max(now + pause.max(retry_after.unwrap_or_default()));
         self.is_probing &= !is_probe;
+        self.failed_probes = self.failed_probes.saturating_add(is_probe.into());
     }
 }
 

@@ -148,8 +148,9 @@ impl<'a> Dispatcher<'a> {
     fn start_requests(&mut self) {
         self.checked = Instant::now();
         let mut is_probe = self.queues.is_some() && self.breaker.may_probe();
-        if is_probe && !self.select_probe() {
-            return;
+        if is_probe {
+            let Some(at) = self.best_probe() else { return };
+            self.waiting.swap(0, at);
         }
         while let Some(message) = self.waiting.pop_front() {
             if self.queues.is_none() || (self.breaker.is_open() && !is_probe) {
@@ -177,12 +178,12 @@ impl<'a> Dispatcher<'a> {
         }
     }
 
-    /// Moves the best probe to the front. Returns false if a better one may still be received.
-    fn select_probe(&mut self) -> bool {
+    /// Returns the index of the best probe, unless a better one may still be received.
+    fn best_probe(&self) -> Option<usize> {
         let ranks = self.waiting.iter().map(|message| self.breaker.rank(&message.message_id));
-        let Some((rank, at)) = ranks.zip(0..).min() else { return false };
-        self.waiting.swap(0, at);
-        rank.is_none() || self.is_exhausted || self.held_bytes >= HELD_BYTES_MAX
+        let (at, rank) = ranks.enumerate().rev().min_by_key(|(_, rank)| *rank)?;
+        let is_good = rank.is_none() && self.waiting.len() >= self.breaker.probe_depth();
+        (is_good || self.is_exhausted || self.held_bytes >= HELD_BYTES_MAX).then_some(at)
     }
 
     fn finish(&mut self, mut finished: Finished) {
@@ -249,9 +250,9 @@ impl<'a> Dispatcher<'a> {
         while self.receives.0 < receives_max && self.held_bytes < HELD_BYTES_MAX {
             let pending = self.waiting.len() + self.receives.1;
             let free = if self.breaker.is_open() {
-                // The number of candidates doubles until one of them has not failed.
+                // The number of candidates doubles until they include a good probe.
                 let is_needed = self.breaker.may_probe() && self.receives.0 == 0;
-                if is_needed && !self.select_probe() { pending.max(1) } else { 0 }
+                if is_needed && self.best_probe().is_none() { pending.max(1) } else { 0 }
             } else {
                 let unsettled = (4 * concurrency).saturating_sub(self.held.len() + self.receives.1);
                 (2 * concurrency).saturating_sub(pending + self.requests.len()).min(unsettled)

@@ -35,10 +35,28 @@ fn start_endpoint() -> String {
     url
 }
 
+fn admin_of(cluster: &Cluster) -> kontiki_client::Admin {
+    let bootstrap = vec![cluster.addresses()[0].to_string()];
+    Client::new(Options { bootstrap, ..Options::default() }).unwrap().admin()
+}
+
+/// A primary that was upgraded before its standby must leave the standby's backup promotable.
+async fn refuses_a_newer_feature_level(standby: &Cluster) {
+    let admin = admin_of(standby).latest();
+    let describe = || admin.describe_standby(latest::DescribeStandbyRequest::default());
+    let mut newer = describe().await.unwrap().backup.unwrap();
+    (newer.backup_id, newer.base_id) = (vec![7; 16].into(), Default::default());
+    newer.time_ms += 3_600_000;
+    let mut follow = latest::FollowBackupRequest::default();
+    (follow.backup, follow.feature_level) = (Some(newer.clone()), 1_000);
+    let error = admin.follow_backup(follow).await.unwrap_err().to_string();
+    assert!(error.contains("the primary's backup") && error.contains("1000"), "{error}");
+    assert_ne!(describe().await.unwrap().backup.unwrap().backup_id, newer.backup_id);
+}
+
 /// Creates the mirror `old`, with one record at offset 7 and a gap up to offset 10.
 async fn create_mirror(cluster: &Cluster) -> kontiki_client::Admin {
-    let bootstrap = vec![cluster.addresses()[0].to_string()];
-    let admin = Client::new(Options { bootstrap, ..Options::default() }).unwrap().admin();
+    let admin = admin_of(cluster);
     let mut sync = latest::SyncMirrorRequest::default();
     (sync.topic, sync.source, sync.partitions) = ("old".to_owned(), "kafka/1".to_owned(), 1);
     admin.latest().sync_mirror(sync.clone()).await.unwrap();
@@ -99,6 +117,7 @@ async fn a_mirror_is_transformed_and_reaches_a_standby() {
         if text.contains("a failover would lose") { Ok(()) } else { Err(text) }
     })
     .await;
+    refuses_a_newer_feature_level(&standby).await;
     let promote = format!("link promote {file} --primary-stopped");
     expect_error(&standby, &promote, "the primary responds");
     primary.node(1).kill();
