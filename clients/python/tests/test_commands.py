@@ -184,3 +184,55 @@ def test_a_caller_can_tell_an_unknown_type_from_a_rejection(handlers, bus):
         bus.send(Deposited(1), command_id="1")
     handlers.register(Deposited, Account.record)
     assert bus.send(Deposited(1), command_id="1").version == 1
+
+
+def test_a_named_exception_rejects_at_once(store, handlers, bus, calls):
+    def refuse(account, command):
+        calls.append(account.deposit(command))
+        raise ValueError("the account is frozen")
+
+    handlers.register(Deposit, refuse, reject_on=ValueError)
+    for _ in range(2):
+        with pytest.raises(cqrs.RejectedError, match="^the account is frozen$"):
+            bus.send(Deposit("a", 5), command_id="1")
+    assert (len(calls), store.head()) == (1, 0)
+    with pytest.raises(kontiki.InvalidError, match="reject_on"):
+        handlers.register(Deposit, refuse, reject_on="ValueError")
+
+
+def test_an_event_that_cannot_be_stored_is_no_rejection(client, store, name, handlers):
+    repository = cqrs.Repository(client, Account, store=store.name)
+    faulty = cqrs.CommandHandlers(repository, reject_on=[ValueError])
+    faulty.register(Deposit, lambda account, _: account.record(Deposited("x")))
+    with pytest.raises(kontiki.KontikiError, match="expected int"):
+        faulty(receive_deposit(client, name, 1))
+    assert client.describe_key(f"command:{name}:1") is None
+
+
+def test_a_timeout_names_the_last_exception(client, name, handlers, bus, calls):
+    def fail(account, command):
+        calls.append(command)
+        raise OSError("first") if len(calls) == 1 else KeyError("later")
+
+    handlers.register(Deposit, fail, reject_on=ValueError)
+    for timeout in (1, 4, 16, 64):  # A slow machine may not reach the second failure in time.
+        with pytest.raises(kontiki.UnknownOutcomeError) as caught:
+            cqrs.CommandBus(client, name, timeout=timeout).send(Deposit("a", 5), command_id="1")
+        if "later" in str(caught.value):
+            break
+    caught.match("last raised KeyError: 'later'")
+    # An older caller would take the report for a receipt.
+    with pytest.raises(kontiki.UnknownOutcomeError):
+        client.request(name, '{"account":"b","amount":1}', headers={"type": "Deposit"}, timeout=0.3)
+    handlers.register(Deposit, Account.deposit)
+    assert bus.send(Deposit("a", 5), command_id="1").version == 1
+
+
+@pytest.mark.parametrize("winner", [1, 2])
+def test_a_query_takes_the_first_reply_to_any_attempt(client, name, winner):
+    client.create_queue(name)
+    with ThreadPoolExecutor() as pool:
+        result = pool.submit(cqrs.QueryBus(client, name, attempt_timeout=0.2).send, Split(1))
+        attempts = [client.receive(name, wait=60)[0] for _ in range(2)]
+        client.reply(attempts[winner - 1], "[]")
+        assert result.result() == []

@@ -1,7 +1,6 @@
-"""Converts dataclasses to JSON, and back by their type annotations."""
+"""Converts values to JSON, and back by their type annotations."""
 
 import dataclasses
-import functools
 import json
 import types
 import typing
@@ -12,12 +11,15 @@ from enum import Enum
 from typing import Any, Literal, TypeVar
 from uuid import UUID
 
+from kontiki.cqrs import _types
 from kontiki.errors import InvalidError
 
 T = TypeVar("T")
 
 # The member that names the class of a dataclass, if its union could load it as another.
 TAG = "kontiki.class"
+
+_dump = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
 
 _FROM_TEXT: dict[object, Any] = {
     Decimal: Decimal,
@@ -30,13 +32,9 @@ _FROM_TEXT: dict[object, Any] = {
 
 def encode(value: object, tagged: Container[type] = ()) -> bytes:
     """Encodes without a check. The application's values go through `_round_trip.encode`."""
-    simplify = functools.partial(_simplify, tagged)
     try:
-        text = json.dumps(
-            value, default=simplify, allow_nan=False, ensure_ascii=False, separators=(",", ":")
-        )
-        return text.encode()
-    except (TypeError, ValueError) as error:
+        return _dump(_simplify(value, tagged)).encode()
+    except (TypeError, ValueError, RecursionError) as error:
         raise InvalidError(f"cannot encode {type(value).__name__} as JSON: {error}") from None
 
 
@@ -69,20 +67,24 @@ def convert(value: Any, kind: Any, path: str, ordered: bool = True) -> Any:  # n
     With `ordered`, a union takes its first member that fits. That is only right if the writer knew
     the union, as it does for the fields of a dataclass.
     """
-    kind = without_new_type(kind)
+    kind = _types.unwrap(kind)
     origin, arguments = typing.get_origin(kind) or kind, typing.get_args(kind)
     if kind is Any or kind is object or (origin is Literal and value in arguments):
         return value
     if origin in (typing.Union, types.UnionType):
         return _convert_union(value, arguments, path, ordered)
+    if _types.is_model(origin):
+        return _convert_model(value, origin, path)
     if isinstance(value, dict) and dataclasses.is_dataclass(origin):
         return _convert_dataclass(value, origin, path)
+    if isinstance(value, dict) and _types.is_typed_dict(origin):
+        return _convert_typed_dict(value, origin, path)
+    if isinstance(value, list) and _types.is_named_tuple(origin):
+        return _convert_named_tuple(value, origin, path)
     if isinstance(value, dict) and origin in (dict, Mapping):
         key, item = arguments or (str, Any)
         return {
-            convert(json.loads(k) if key is int else k, key, path): convert(
-                v, item, f"{path}.{k}", ordered
-            )
+            _convert_key(k, key, path): convert(v, item, f"{path}.{k}", ordered)
             for k, v in value.items()
         }
     if isinstance(value, list) and origin in (list, Sequence, tuple, set, frozenset):
@@ -107,21 +109,6 @@ def convert(value: Any, kind: Any, path: str, ordered: bool = True) -> Any:  # n
     raise InvalidError(f"{path} is {value!r:.60}, expected {getattr(kind, '__name__', kind)}")
 
 
-@functools.cache
-def annotations(kind: type) -> dict[str, Any]:
-    return typing.get_type_hints(kind)
-
-
-def field_names(kind: type) -> set[str]:
-    return {field.name for field in dataclasses.fields(kind)}
-
-
-def without_new_type(kind: object) -> object:
-    while hasattr(kind, "__supertype__"):
-        kind = kind.__supertype__
-    return kind
-
-
 def _convert_union(value: object, kinds: tuple[Any, ...], path: str, ordered: bool) -> object:
     errors, matches = [], []
     for kind in kinds:
@@ -129,25 +116,24 @@ def _convert_union(value: object, kinds: tuple[Any, ...], path: str, ordered: bo
             matches.append(convert(value, kind, path, ordered))
         except InvalidError as error:
             errors.append(error)
-        if matches and (ordered or not dataclasses.is_dataclass(matches[0])):
+        if matches and (ordered or not _types.is_record(matches[0])):
             return matches[0]
     if not matches:
         raise errors[0]
-    assert isinstance(value, dict)
-    matches = [it for it in matches if dataclasses.is_dataclass(it)]
-    matches = [it for it in matches if field_names(type(it)) == value.keys()] or matches
+    names = set(value) if isinstance(value, dict) else None
+    matches = [it for it in matches if _types.is_record(it)]
+    matches = [it for it in matches if set(_types.fields(type(it))) == names] or matches
     if len(matches) > 1:
-        names = " and ".join(type(it).__name__ for it in matches)
-        raise InvalidError(f"{path} fits {names}: store it with put(key, value, kind)")
+        classes = " and ".join(type(it).__name__ for it in matches)
+        raise InvalidError(f"{path} fits {classes}: store it with put(key, value, kind)")
     return matches[0]
 
 
 def _convert_dataclass(members: dict[str, Any], kind: Any, path: str) -> object:  # noqa: ANN401
-    if members.get(TAG, kind.__name__) != kind.__name__:
-        raise InvalidError(f"{path} has the class {members[TAG]!r:.60}, expected {kind.__name__}")
+    _check_tag(members, kind, path)
     values = {}
     for field in dataclasses.fields(kind):
-        name, hint = field.name, annotations(kind)[field.name]
+        name, hint = field.name, _types.annotations(kind)[field.name]
         is_required = field.default is field.default_factory is dataclasses.MISSING
         if field.init and (name in members or is_required):
             if name not in members and type(None) not in typing.get_args(hint):
@@ -156,16 +142,73 @@ def _convert_dataclass(members: dict[str, Any], kind: Any, path: str) -> object:
     return kind(**values)
 
 
-def _simplify(tagged: Container[type], value: object) -> object:
-    if dataclasses.is_dataclass(value):
-        members = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-        return {TAG: type(value).__name__, **members} if type(value) in tagged else members
+def _convert_model(value: object, kind: Any, path: str) -> object:  # noqa: ANN401
+    if isinstance(value, dict):
+        _check_tag(value, kind, path)
+        value = {name: member for name, member in value.items() if name != TAG}
+    try:
+        # A strict model accepts a date as text only from JSON.
+        return kind.model_validate_json(json.dumps(value))
+    except ValueError as error:
+        raise InvalidError(f"{path} is not a valid {kind.__name__}: {error}") from None
+
+
+def _convert_typed_dict(members: dict[str, Any], kind: Any, path: str) -> object:  # noqa: ANN401
+    if missing := _types.required_keys(kind) - members.keys():
+        raise InvalidError(f"{path}.{min(missing)} is missing")
+    hints = _types.annotations(kind)
+    return {k: convert(v, hints.get(k, Any), f"{path}.{k}") for k, v in members.items()}
+
+
+def _convert_named_tuple(items: list[Any], kind: Any, path: str) -> object:  # noqa: ANN401
+    names, hints = kind._fields, _types.annotations(kind)
+    if not len(names) - len(kind._field_defaults) <= len(items) <= len(names):
+        raise InvalidError(f"{path} has {len(items)} items, but {kind.__name__} has {len(names)}")
+    pairs = zip(names, items, strict=False)
+    return kind(*(convert(item, hints.get(name, Any), f"{path}.{name}") for name, item in pairs))
+
+
+def _convert_key(text: str, kind: object, path: str) -> object:
+    """A key is its own JSON form if that is text, and otherwise the encoding of that form."""
+    try:
+        return convert(text, kind, f"a key of {path}")
+    except InvalidError as error:
+        try:
+            return convert(json.loads(text), kind, path)
+        except ValueError:
+            raise error from None
+
+
+def _check_tag(members: dict[str, Any], kind: type, path: str) -> None:
+    if members.get(TAG, kind.__name__) != kind.__name__:
+        raise InvalidError(f"{path} has the class {members[TAG]!r:.60}, expected {kind.__name__}")
+
+
+def _simplify(value: Any, tagged: Container[type]) -> object:  # noqa: ANN401
+    """Returns the JSON form of a value. The `default` hook of `json` is not called for keys."""
+    if value is None or isinstance(value, (str, int, float)):
+        return value
+    if isinstance(value, dict):
+        return {_simplify_key(k, tagged): _simplify(v, tagged) for k, v in value.items()}
+    if isinstance(value, (list, tuple, set, frozenset)):
+        return [_simplify(item, tagged) for item in value]
     if isinstance(value, date):
         return value.isoformat()
     if isinstance(value, Decimal | UUID):
         return str(value)
-    if isinstance(value, Enum):
-        return value.value
-    if isinstance(value, set | frozenset):
-        return list(value)
-    raise TypeError(f"{type(value).__name__} is not supported: use a dataclass")
+    kind: type = type(value)
+    if _types.is_model(kind):
+        members = value.model_dump(mode="json", by_alias=True, round_trip=True)
+    elif dataclasses.is_dataclass(kind):
+        members = {name: _simplify(getattr(value, name), tagged) for name in _types.fields(kind)}
+    elif isinstance(value, Enum):
+        return _simplify(value.value, tagged)
+    else:
+        raise TypeError(f"{kind.__name__} is not supported: use a dataclass or a pydantic 2 model")
+    is_tagged = kind in tagged and isinstance(members, dict)
+    return {TAG: kind.__name__, **members} if is_tagged else members
+
+
+def _simplify_key(key: object, tagged: Container[type]) -> str:
+    simple = _simplify(key, tagged)
+    return simple if isinstance(simple, str) else _dump(simple)

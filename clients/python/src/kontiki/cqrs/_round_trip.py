@@ -4,7 +4,6 @@ JSON has no classes, so a union loads as its first member that fits. A dataclass
 wrong or ambiguous gets a tag. All other values keep the plain form that other languages read.
 """
 
-import dataclasses
 import functools
 import json
 import types
@@ -16,7 +15,7 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from kontiki._connection import logger
-from kontiki.cqrs import _json
+from kontiki.cqrs import _json, _types
 from kontiki.errors import InvalidError
 
 _COLLECTIONS = (list, tuple, set, frozenset)
@@ -53,19 +52,19 @@ def encode(value: object, kind: Any = Any, *, exact: bool = False) -> bytes:  # 
 
 def may_have_tags(kind: object, seen: frozenset[type] = frozenset()) -> bool:
     """Whether a type has a union that chooses among dataclasses, at any depth."""
-    kind = _json.without_new_type(kind)
+    kind = _types.unwrap(kind)
     origin, parts = typing.get_origin(kind) or kind, list(typing.get_args(kind))
     if origin in (typing.Union, types.UnionType) and sum(map(_has_dataclass, parts)) > 1:
         return True
-    if isinstance(origin, type) and dataclasses.is_dataclass(origin) and origin not in seen:
+    if isinstance(origin, type) and _types.has_fields(origin) and origin not in seen:
         seen |= {origin}
-        parts += _json.annotations(origin).values()
+        parts += _types.annotations(origin).values()
     return any(may_have_tags(part, seen) for part in parts)
 
 
 def _has_dataclass(kind: object) -> bool:
-    kind = _json.without_new_type(kind)
-    is_dataclass = dataclasses.is_dataclass(typing.get_origin(kind) or kind)
+    kind = _types.unwrap(kind)
+    is_dataclass = _types.is_record(typing.get_origin(kind) or kind)
     return is_dataclass or any(map(_has_dataclass, typing.get_args(kind)))
 
 
@@ -90,17 +89,18 @@ class _Comparison:
         self._exact = exact
 
     def compare(self, value: object, loaded: object, at: _Place) -> Iterator[str]:
-        if dataclasses.is_dataclass(value):
+        if _types.is_record(value):
             yield from self._dataclass(value, loaded, at)
         elif type(value) is not type(loaded) and not self._may_convert(value, loaded, at):
             yield _changed(value, loaded, at)
         elif isinstance(value, dict) and isinstance(loaded, dict):
             if len(value) != len(loaded):
                 yield f"{at.path} has keys that are the same in JSON: use keys of one type"
+                self.ambiguous.update(type(key) for key in value if _types.is_record(key))
             for key, loaded_key in zip(value, loaded, strict=False):
                 yield from self.compare(key, loaded_key, at._replace(path=f"a key of {at.path}"))
                 yield from self.compare(value[key], loaded[loaded_key], at.item(key))
-        elif isinstance(value, dict) and dataclasses.is_dataclass(loaded):
+        elif isinstance(value, dict) and _types.is_record(loaded):
             yield from self._fields(value, loaded, at)
         elif isinstance(value, _COLLECTIONS) and isinstance(loaded, set | frozenset):
             yield from self._set(list(value), list(loaded), at)
@@ -117,10 +117,14 @@ class _Comparison:
 
     def _dataclass(self, value: Any, loaded: object, at: _Place) -> Iterator[str]:  # noqa: ANN401
         kind = type(value)
-        if isinstance(loaded, dict) and not at.field and kind not in at.choices:
+        is_plain = isinstance(loaded, dict) or (
+            _types.is_model(kind) and not _types.is_record(loaded)
+        )
+        if is_plain and not at.field and kind not in at.choices:
             loaded = _json.convert(loaded, kind, at.path)
-        needs_class = self._exact or at.is_any or any(map(dataclasses.is_dataclass, at.choices))
-        if isinstance(loaded, dict) and not needs_class and set(loaded) == _json.field_names(kind):
+        needs_class = self._exact or at.is_any or any(map(_types.is_record, at.choices))
+        needs_class |= _types.is_model(kind)
+        if isinstance(loaded, dict) and not needs_class and set(loaded) == set(_types.fields(kind)):
             _warn_once(at.field, kind.__name__, "dict")
             for name, member in loaded.items():
                 yield from self.compare(getattr(value, name), member, at.item(name))
@@ -132,7 +136,17 @@ class _Comparison:
         # The first of two such classes loads correctly only until the union is reordered.
         if kind not in self.ambiguous and any(_also_fits(value, other) for other in at.choices):
             self.ambiguous.add(kind)
-        members = {name: getattr(value, name) for name in _json.field_names(kind)}
+        members = {name: getattr(value, name) for name in _types.fields(kind)}
+        if _types.is_model(kind):
+            # A model has its own serializers, which may omit or mask a value.
+            if value != loaded:
+                changed = (f".{n}" for n in members if members[n] != getattr(loaded, n))
+                yield (
+                    f"{at.path}{next(changed, '')} would load with another value: check the "
+                    "model's unions, aliases, validators, and secret, excluded or private fields"
+                )
+            if not self._exact:
+                return
         if self._exact:
             for name, extra in getattr(value, "__dict__", {}).items():
                 if name not in members and extra != getattr(loaded, name, _ABSENT):
@@ -142,7 +156,7 @@ class _Comparison:
     def _fields(self, members: dict[str, object], loaded: object, at: _Place) -> Iterator[str]:
         kind: type = type(loaded)
         for name, choices in _choices(kind).items():
-            is_any = _json.annotations(kind)[name] in (Any, object, Any | None, object | None)
+            is_any = _types.annotations(kind)[name] in (Any, object, Any | None, object | None)
             place = _Place(f"{at.path}.{name}", choices, f"{kind.__name__}.{name}", is_any)
             if not hasattr(loaded, name):
                 yield f"{place.path} would not be loaded: remove init=False"
@@ -169,13 +183,15 @@ class _Comparison:
         if self._exact or value is None or loaded is None:
             return False
         if isinstance(value, list | tuple) and isinstance(loaded, list | tuple):
-            return True
+            # An array has no place for a tag.
+            named = [it for it in (type(value), type(loaded)) if _types.is_named_tuple(it)]
+            return len(named) < 2 and not any(it in at.choices for it in named)
         if isinstance(value, Enum):
             if isinstance(loaded, Enum) or type(value) in at.choices:
                 return False
         elif type(value) in at.choices:
             return value == loaded
-        if dataclasses.is_dataclass(loaded):
+        if _types.is_record(loaded):
             return not any(_also_fits(loaded, other) for other in at.choices)
         if at.field and type(loaded) in (str, int) and value != loaded:
             _warn_once(at.field, type(value).__name__, type(loaded).__name__)
@@ -199,9 +215,9 @@ def _warn_once(field: str, stored: str, loaded: str) -> None:
 def _also_fits(value: object, other: type) -> bool:
     """Whether another dataclass has the same fields, and accepts their values."""
     kind: type = type(value)
-    if other is kind or not dataclasses.is_dataclass(other):
+    if other is kind or not _types.is_record(other):
         return False
-    if _json.field_names(other) != _json.field_names(kind):
+    if set(_types.fields(other)) != set(_types.fields(kind)):
         return False
     try:
         _json.convert(json.loads(_json.encode(value)), other, "")
@@ -212,15 +228,19 @@ def _also_fits(value: object, other: type) -> bool:
 
 @functools.cache
 def _choices(kind: type) -> dict[str, tuple[Any, ...]]:
-    hints = _json.annotations(kind)
-    return {field.name: _union_members(hints[field.name]) for field in dataclasses.fields(kind)}
+    hints = _types.annotations(kind)
+    return {name: _union_members(hints[name]) for name in _types.fields(kind)}
 
 
-def _union_members(kind: object) -> tuple[Any, ...]:
+def _union_members(kind: object, seen: tuple[object, ...] = ()) -> tuple[Any, ...]:
     """Returns the members of all unions in an annotation, except for a plain `X | None`."""
-    kind = _json.without_new_type(kind)
-    arguments = [_json.without_new_type(it) for it in typing.get_args(kind) if it is not type(None)]
-    members = [member for argument in arguments for member in _union_members(argument)]
+    kind = _types.unwrap(kind)
+    arguments = [_types.unwrap(it) for it in typing.get_args(kind) if it is not type(None)]
+    parts = arguments + ([] if kind in seen else _types.item_kinds(kind))
+    members = [member for part in parts for member in _union_members(part, (*seen, kind))]
     if len(arguments) > 1 and typing.get_origin(kind) in (typing.Union, types.UnionType):
-        members += [typing.get_origin(argument) or argument for argument in arguments]
+        # A TypedDict has no class at run time, so only those of its items show a wrong choice.
+        items = [item for argument in arguments for item in _types.item_kinds(argument)]
+        members += [typing.get_origin(it) or it for it in arguments + items]
+        members += [dict] if any(map(_types.is_typed_dict, arguments)) else []
     return tuple(members)

@@ -1,10 +1,10 @@
 """Records and restores what JSON omits from a snapshot: shared objects and `OrderedDict`."""
 
-import dataclasses
 import functools
 from collections import OrderedDict
 from typing import Any
 
+from kontiki.cqrs import _types
 from kontiki.errors import InvalidError
 
 # Names of fields, and positions in collections.
@@ -69,8 +69,8 @@ def restore(state: object, structure: Structure) -> None:
 
 
 def _children(value: object) -> dict[Any, object]:
-    if dataclasses.is_dataclass(value):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    if _types.is_record(value):
+        return {name: getattr(value, name) for name in _types.fields(type(value))}
     if isinstance(value, dict):
         return dict(enumerate(value.values()))
     return dict(enumerate(value)) if isinstance(value, list | tuple | set | frozenset) else {}

@@ -1,10 +1,9 @@
 """The headers of commands, queries and replies, which the Rust crate shares."""
 
-import dataclasses
 import re
 from collections.abc import Iterable
 
-from kontiki.cqrs import _json
+from kontiki.cqrs import _json, _types
 from kontiki.errors import InvalidError, KontikiError
 from kontiki.events import Event
 from kontiki.messages import Message, error_text
@@ -12,6 +11,10 @@ from kontiki.messages import Message, error_text
 TYPE = "type"
 COMMAND_ID = "command-id"
 REPLY_TO = "reply-to"
+# On a command: its caller understands a reply with the header `FAILURE`, and then asks again.
+REPORT_FAILURES = "report-failures"
+# On a reply: the command is undecided, because its handler has raised this exception.
+FAILURE = "handler-failure"
 # The start of the error reply to a command or query that the worker does not know.
 UNKNOWN_TYPE = "unknown type "
 
@@ -52,9 +55,12 @@ def decode_event(event: Event, kinds: Iterable[type]) -> object:
 
 def first_field(value: object) -> str:
     """Returns the id of the aggregate or saga that a command or an input is for."""
-    if not dataclasses.is_dataclass(value) or not (fields := dataclasses.fields(value)):
-        raise InvalidError(f"{type(value).__name__} must be a dataclass whose first field is an id")
-    return str(getattr(value, fields[0].name))
+    kind: type = type(value)
+    if not (fields := _types.fields(kind)):
+        raise InvalidError(
+            f"{kind.__name__} must be a dataclass, NamedTuple or model whose first field is an id"
+        )
+    return str(getattr(value, fields[0]))
 
 
 def group(id: str) -> str:

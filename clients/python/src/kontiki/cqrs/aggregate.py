@@ -16,7 +16,7 @@ from kontiki._connection import logger
 from kontiki.client import Client
 from kontiki.conditions import Count
 from kontiki.conversion import Conversion
-from kontiki.cqrs import _json, _round_trip, _structure, _wire
+from kontiki.cqrs import _json, _round_trip, _structure, _types, _wire
 from kontiki.cqrs.errors import IncompleteHistoryError, UndecodableEventError
 from kontiki.errors import AppendConflictError, InvalidError, KontikiError
 from kontiki.event_store import EventPage
@@ -255,7 +255,7 @@ class Repository(Generic[A]):
 
     def _restore(self, id: str) -> tuple[A, bool] | None:
         """Returns the newest snapshot, and whether it certainly has the state that was saved."""
-        aggregate, kinds = self.kind(id), _json.annotations(self.kind)
+        aggregate, kinds = self.kind(id), _types.annotations(self.kind)
         for event in self.store.read(f"snapshot-{aggregate.stream}", backward=True, limit=1):
             try:
                 snapshot = _json.decode(event.data, _Snapshot, "snapshot")
@@ -298,7 +298,7 @@ def _incomplete(stream: str, revision: int) -> IncompleteHistoryError:
 @functools.cache
 def _state_class(kind: type) -> type:
     """Returns a dataclass with the fields that a snapshot of an aggregate has."""
-    hints = _json.annotations(kind)
+    hints = _types.annotations(kind)
     state = [(f.name, hints[f.name]) for f in dataclasses.fields(kind) if not _is_internal(f)]
     return dataclasses.make_dataclass(kind.__name__, state)
 

@@ -1,7 +1,7 @@
 """Handlers for the workers of command queues and query queues."""
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
@@ -12,11 +12,12 @@ from kontiki.cqrs import _json, _round_trip, _wire
 from kontiki.cqrs.aggregate import A, Repository, retry_conflicts
 from kontiki.cqrs.bus import Receipt, result_kind
 from kontiki.cqrs.errors import RejectedError
-from kontiki.errors import InvalidError, NotFoundError, StreamTombstonedError
+from kontiki.errors import InvalidError, KontikiError, NotFoundError, StreamTombstonedError
 from kontiki.messages import Message
 from kontiki.worker import Reject, Retry
 
 T = TypeVar("T")
+Exceptions = type[Exception] | Iterable[type[Exception]]
 
 
 @dataclass(frozen=True)
@@ -43,21 +44,30 @@ class CommandHandlers(Generic[A]):
 
     A command with an id and a `queue:` reply address is acknowledged after its reply is stored
     instead, so the reply may be stored more than once.
+
+    Args:
+        reject_on: Exceptions, such as `ValueError`, with which all handlers reject a command, as
+            with `RejectedError`. This package's own exceptions count only if named exactly.
     """
 
-    def __init__(self, repository: Repository[A]) -> None:
+    def __init__(self, repository: Repository[A], *, reject_on: Exceptions = ()) -> None:
+        self._reject_on = _exception_classes(reject_on)
+        self._rejections: dict[type, tuple[type[Exception], ...]] = {}
         self._repository = repository
         self._client = repository.client
         self._handlers: dict[type, Callable[[A, Any], object]] = {}
 
-    def register(self, kind: type[T], handler: Callable[[A, T], object]) -> None:
+    def register(
+        self, kind: type[T], handler: Callable[[A, T], object], *, reject_on: Exceptions = ()
+    ) -> None:
         """Calls `handler` for each command of a class, with the aggregate of its first field.
 
-        The handler records events or raises `RejectedError`. After a conflict it is called again,
-        so it must have no other effects. Any other exception releases the command as failed,
-        and so does a result other than None.
+        The handler records events, or raises `RejectedError` or one of `reject_on`, which adds to
+        the constructor's. After a conflict it is called again, so it must have no other effects.
+        Any other exception releases the command as failed, and so does a result other than None.
         """
         _callbacks.check(handler, "the handler")
+        self._rejections[kind] = self._reject_on + _exception_classes(reject_on)
         self._handlers[kind] = handler
 
     def __call__(self, message: Message) -> None:
@@ -69,10 +79,32 @@ class CommandHandlers(Generic[A]):
                 raise
             _refuse(self._client, message, str(error))
             return
+        except Exception as error:
+            self._report(message, error)
+            raise
         try:
             self._respond(message, decision, position)
         except InvalidError as error:  # The reply address is malformed.
             raise Reject(str(error)) from None
+
+    def _report(self, message: Message, error: Exception) -> None:
+        """Tells a waiting bus why its command has failed, which the queue still retries."""
+        # The bus repeats the command early, which would defeat these two.
+        if message.header(_wire.REPORT_FAILURES) and not isinstance(error, Retry | Reject):
+            text = _wire.reason(f"{type(error).__name__}: {error}")
+            with contextlib.suppress(KontikiError):
+                self._client.reply(message, headers={_wire.FAILURE: text})
+
+    def _call_handler(self, aggregate: A, command: object) -> object:
+        named = self._rejections[type(command)]
+        try:
+            return self._handlers[type(command)](aggregate, command)
+        except named as error:
+            # `InvalidError` is a `ValueError`, but no business rule, and rejections are final.
+            is_own = isinstance(error, KontikiError | Retry | Reject | _callbacks.NotRunError)
+            if is_own and type(error) not in named:
+                raise
+            raise RejectedError(str(error) or type(error).__name__) from error
 
     def _respond(self, message: Message, decision: _Decision, position: int) -> None:
         if not _wire.expects_reply(message):
@@ -96,7 +128,7 @@ class CommandHandlers(Generic[A]):
         command = _wire.decode(message, self._handlers)
         aggregate = self._repository.load(_wire.first_field(command))
         try:
-            _callbacks.call(self._handlers[type(command)], "the handler", aggregate, command)
+            _callbacks.call(self._call_handler, "the handler", aggregate, command)
             decision = _Decision(aggregate.stream, aggregate.version + len(aggregate._unsaved))
         except RejectedError as error:
             aggregate._unsaved.clear()
@@ -153,6 +185,13 @@ class QueryHandlers:
             if not isinstance(error, RejectedError | InvalidError | _wire.UnsupportedError):
                 logger.exception("the handler failed on %s of %r", message.id, message.queue)
             _refuse(self._client, message, str(error) or type(error).__name__)
+
+
+def _exception_classes(given: Exceptions) -> tuple[type[Exception], ...]:
+    classes = tuple(given) if isinstance(given, Iterable) else (given,)
+    if not all(isinstance(it, type) and issubclass(it, Exception) for it in classes):
+        raise InvalidError(f"reject_on is {given!r}, expected classes such as ValueError")
+    return classes
 
 
 def _reply(client: Client, message: Message, body: bytes = b"", error: str | None = None) -> None:
