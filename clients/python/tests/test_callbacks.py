@@ -90,3 +90,10 @@ def test_a_repository_fails_if_a_change_or_apply_has_not_run(client, store, func
     ):
         with pytest.raises(TypeError, match="which nothing runs"):
             call()
+
+
+def test_a_stop_iteration_keeps_its_name(client, name):
+    client.create_queue(name)
+    with client.serve(name, lambda _: next(iter(()))):
+        with pytest.raises(kontiki.RequestFailedError, match="^StopIteration$"):
+            client.request(name, "x")

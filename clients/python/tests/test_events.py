@@ -157,7 +157,7 @@ def test_a_subscription_gets_the_events_that_a_limit_hides_also_after_it_reconne
     fill(store, "a", 3)
     with store.subscribe("a") as subscription:
         assert [event.revision for event in subscription.poll()] == [2]
-        subscription._stream.reopen()
+        subscription._core._stream.reopen()
         fill(store, "a", 5)
         events = wait_until(subscription.poll)
         assert [event.revision for event in events] == [3, 4, 5, 6, 7]
@@ -236,3 +236,15 @@ def test_a_skip_omits_only_the_record_at_which_a_feed_is_paused(client, store, n
     client.skip_feed_record(name, paused.topic, paused.partition, paused.offset)
     wait_until(lambda: client.describe_feed(name).partitions[0].offset == 2)
     assert [message.body for message in client.receive(name, max_messages=9)] == [b"small"]
+
+
+def test_idle_subscriptions_do_not_block_other_calls(store, monkeypatch):
+    monkeypatch.setattr("kontiki._node._STREAMS_MAX", 300)
+    subscriptions = [store.subscribe(f"s{number}") for number in range(300)]
+    with pytest.raises(kontiki.InvalidError, match="limit of 300"):
+        store.subscribe()
+    store.append(kontiki.NewEvent("s299", "E"))
+    assert next(iter(subscriptions[-1])).type == "E"
+    subscriptions[0].close()
+    del subscriptions[1]
+    subscriptions += [store.subscribe(), store.subscribe()]

@@ -14,3 +14,5 @@ def test_the_examples_of_the_manual_run(cluster, capsys):
         assert expected in printed
     for expected in ('"/total"', '"currency":"EUR"', "parcels available", "ProcessingInfo(sent=1"):
         assert expected in printed
+    for expected in ("replayed 0", "routed to 1", "awaited b'hello'", "{'total': 50}"):
+        assert expected in printed

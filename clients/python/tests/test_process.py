@@ -132,3 +132,25 @@ def test_an_idle_client_connects_again_in_a_child(run):
     send(client.producer())
     """
     assert run(code)[0] == 200
+
+
+def test_sigterm_lets_the_work_in_progress_finish(run, client, name):
+    client.create_queue(f"{name}-q")
+    client.send(f"{name}-q", "job")
+    code = """
+    import os, signal
+    send(client.producer())
+    terminate = lambda *_: os.kill(os.getpid(), signal.SIGTERM)
+    worker, events = client.worker(f"{name}-q", terminate), client.events().subscribe(name)
+    with kontiki.stop_on_signal(worker), kontiki.stop_on_signal(events):
+        in_child(lambda: sys.exit(signal.getsignal(signal.SIGTERM) != signal.SIG_DFL))
+        worker.run()
+        assert list(events) == [] and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+    with client.consumer(name, name) as consumer, kontiki.stop_on_signal(consumer):
+        for record in consumer:
+            if record.offset == 99:
+                terminate()
+    """
+    run(code)
+    assert client.describe_processing(f"{name}-q").processed == 1
+    assert client.committed_offsets(name, name) == {0: 100}

@@ -1,3 +1,4 @@
+import asyncio
 import base64
 import logging
 import subprocess
@@ -127,3 +128,15 @@ def test_a_token_file_is_read_again(tmp_path, monkeypatch):
     for text, sent in [("one\n", "one"), ("", "one"), ("two", "two")]:
         path.write_text(text)
         assert login.metadata() == (("authorization", f"Bearer {sent}"),)
+
+
+def test_the_asyncio_client_logs_in_for_calls_and_streams(secured, files, name):
+    async def use(security):
+        async with kontiki.AsyncClient(secured.addresses, security=security) as client:
+            async with client.events().subscribe(name) as events:
+                await client.events().append(kontiki.NewEvent(name, "E"))
+                return await anext(events)
+
+    assert asyncio.run(use(secured.security)).type == "E"
+    with pytest.raises(kontiki.UnauthenticatedError):
+        asyncio.run(use(Security(tls_ca=files / "ca.crt")))

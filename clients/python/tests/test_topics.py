@@ -5,7 +5,7 @@ import pytest
 from cluster import wait_until
 
 import kontiki
-from kontiki.producer import _Batch
+from kontiki._batching import _Batch
 from kontiki.v1 import log_pb2
 
 
@@ -149,7 +149,7 @@ def test_a_commit_includes_the_markers_after_the_last_record(client, name, monke
     client.create_topic(name)
     fill(client, name, range(3))
     with client.consumer(name, name, auto_commit=False) as consumer:
-        accept = consumer._accept
+        accept = consumer._fetcher._accept
 
         def hide_offset_2(part):
             # The node omits a marker in the same way.
@@ -157,7 +157,7 @@ def test_a_commit_includes_the_markers_after_the_last_record(client, name, monke
                 del part.records[-1]
             accept(part)
 
-        monkeypatch.setattr(consumer, "_accept", hide_offset_2)
+        monkeypatch.setattr(consumer._fetcher, "_accept", hide_offset_2)
         for expected in (1, 3):
             wait_until(lambda: consumer.poll(0.2, max_records=1))
             consumer.commit()

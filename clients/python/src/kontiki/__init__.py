@@ -1,9 +1,9 @@
-"""Client for Kontiki, a replicated log, queue and event store. Start with `Client`."""
+"""Client for Kontiki, a replicated log, queue and event store. See `Client` and `AsyncClient`."""
 
 from kontiki.admin import PartitionInfo, QueueInfo, TopicInfo
-from kontiki.client import Client
+from kontiki.client import AsyncClient, Client
 from kontiki.conditions import Conflict, Count, Expected, Revision, StreamInfo, TagCondition, Tagged
-from kontiki.consumer import Consumer
+from kontiki.consumer import AsyncConsumer, Consumer
 from kontiki.conversion import Conversion
 from kontiki.errors import (
     AppendConflictError,
@@ -12,6 +12,7 @@ from kontiki.errors import (
     DeniedError,
     ExistsError,
     FencedError,
+    FlushTimeoutError,
     IncompatibleSchemaError,
     InternalError,
     InvalidError,
@@ -30,13 +31,21 @@ from kontiki.errors import (
     UnavailableError,
     UnknownOutcomeError,
 )
-from kontiki.event_store import EventPage, EventReader, EventStore, EventSubscription
+from kontiki.event_store import (
+    AsyncEventReader,
+    AsyncEventStore,
+    EventPage,
+    EventReader,
+    EventStore,
+)
 from kontiki.events import Appended, Event, EventFilter, NewEvent
+from kontiki.exchanges import Binding, ExchangeInfo
 from kontiki.feeds import FeedInfo, FeedPartition
-from kontiki.lookups import After, Lookups
+from kontiki.lookups import After, AsyncLookups, Lookups
 from kontiki.messages import Message, OutgoingMessage, Record, RecordPosition, Reply
-from kontiki.producer import Producer
+from kontiki.producer import AsyncProducer, Producer
 from kontiki.schemas import (
+    AsyncSchemaRegistry,
     Converter,
     RegisteredSchema,
     Schema,
@@ -48,6 +57,8 @@ from kontiki.schemas import (
     SubjectInfo,
 )
 from kontiki.security import Security
+from kontiki.signals import stop_on_signal
+from kontiki.subscription import AsyncEventSubscription, EventSubscription
 from kontiki.tracking import (
     MessageStep,
     ProcessingInfo,
@@ -57,13 +68,24 @@ from kontiki.tracking import (
     TrackingReport,
 )
 from kontiki.transactions import KeyInfo, TransactionInfo
-from kontiki.unit import Outcome, Prepared, Unit
-from kontiki.worker import Reject, Retry, Worker
+from kontiki.unit import AsyncUnit, Outcome, Prepared, Unit
+from kontiki.worker import AsyncWorker, Reject, Retry, Worker
 
 __all__ = [
     "After",
     "AppendConflictError",
     "Appended",
+    "AsyncClient",
+    "AsyncConsumer",
+    "AsyncEventReader",
+    "AsyncEventStore",
+    "AsyncEventSubscription",
+    "AsyncLookups",
+    "AsyncProducer",
+    "AsyncSchemaRegistry",
+    "AsyncUnit",
+    "AsyncWorker",
+    "Binding",
     "Client",
     "ClosedError",
     "Conflict",
@@ -79,11 +101,13 @@ __all__ = [
     "EventReader",
     "EventStore",
     "EventSubscription",
+    "ExchangeInfo",
     "ExistsError",
     "Expected",
     "FeedInfo",
     "FeedPartition",
     "FencedError",
+    "FlushTimeoutError",
     "IncompatibleSchemaError",
     "InternalError",
     "InvalidError",
@@ -139,4 +163,5 @@ __all__ = [
     "Unit",
     "UnknownOutcomeError",
     "Worker",
+    "stop_on_signal",
 ]

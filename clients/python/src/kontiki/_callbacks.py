@@ -1,7 +1,9 @@
 """Refuses callbacks whose work would be lost, because nothing awaits or reads their result."""
 
+import asyncio
 import inspect
 from collections.abc import AsyncGenerator, Callable, Generator
+from concurrent.futures import Future
 from typing import TypeVar
 
 from kontiki.errors import InvalidError
@@ -20,6 +22,19 @@ def check(callback: object, name: str) -> None:
         raise InvalidError(f"{name} is an async or generator function: use a plain one")
 
 
+def check_async(callback: object, name: str) -> None:
+    """Refuses a function whose body does not run when it is called and awaited."""
+    if inspect.isgeneratorfunction(callback) or inspect.isasyncgenfunction(callback):
+        raise InvalidError(f"{name} is a generator function: use an async one without yield")
+
+
+async def awaited(result: object, name: str) -> object:
+    """Like `completed` on asyncio, where it first awaits the result."""
+    while isinstance(result, Future) or inspect.isawaitable(result):
+        result = await (asyncio.wrap_future(result) if isinstance(result, Future) else result)
+    return completed(result, name)
+
+
 def completed(result: T, name: str) -> T:
     """Returns the result of a callback, unless it is work that has yet to run."""
     for item in result if isinstance(result, list | tuple) else (result,):
@@ -28,7 +43,7 @@ def completed(result: T, name: str) -> T:
                 item.close()
             raise NotRunError(
                 f"{name} returned a {type(item).__name__}, which nothing runs: finish the work "
-                "before returning, for example with asyncio.run()"
+                "before returning, for example with await or asyncio.run()"
             )
     return result
 

@@ -3,11 +3,14 @@
 Any node can handle any call, so all calls go to one node until it fails.
 """
 
+import asyncio
+import copy
 import logging
 import random
 import threading
 import time
 import weakref
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
@@ -15,6 +18,10 @@ import grpc
 from google.protobuf.message import Message
 
 from kontiki import _codes, _process
+from kontiki._blocking import blocking
+from kontiki._channels import AsyncChannel, BlockingChannel, Channel
+from kontiki._node import Node
+from kontiki._runtime import Runtime, Tasks, Threads
 from kontiki._status import from_status
 from kontiki.conversion import Metadata
 from kontiki.errors import (
@@ -52,17 +59,10 @@ def after_unknown(error: KontikiError) -> KontikiError:
     return error
 
 
-class Node:
-    """The channel to one node."""
+class BaseConnection(ABC):
+    """The channels of a client, and the runtime on which its coroutines wait."""
 
-    def __init__(self, address: str, channel: grpc.Channel) -> None:
-        self.address = address
-        self.channel = channel
-        self.responds = False
-
-
-class Connection:
-    """The channels of a client. Thread-safe."""
+    runtime: Runtime
 
     def __init__(
         self,
@@ -101,7 +101,7 @@ class Connection:
         self._partitions: dict[str, tuple[float, int]] = {}
         _connections.add(self)
 
-    def call(
+    async def call_async(
         self,
         method: str,
         request: Message,
@@ -112,6 +112,7 @@ class Connection:
         wait: float = 0.0,
         check: Callable[[R], object] | None = None,
         metadata: Metadata = (),
+        give_up: Callable[[], bool] | None = None,
     ) -> R:
         """Calls a method such as "Log/Produce", and retries it on other nodes.
 
@@ -121,6 +122,7 @@ class Connection:
             wait: Time for which the node may hold the request, in addition to the timeouts.
             check: Raises the errors inside a response, so that they are retried like a status.
             metadata: Further headers of the call, such as `Conversion.metadata`.
+            give_up: Returns whether to end the retries before the timeout.
         """
         timeout = self.timeout if timeout is None else timeout
         deadline = time.monotonic() + timeout
@@ -130,7 +132,7 @@ class Connection:
             remaining = max(deadline - time.monotonic(), min(timeout, 1.0))
             limit = min(remaining, self.attempt_timeout) + wait
             try:
-                response = self.attempt(method, request, response_type, limit, metadata)
+                response = await self.attempt_async(method, request, response_type, limit, metadata)
                 try:
                     if check is not None:
                         check(response)
@@ -141,13 +143,14 @@ class Connection:
             except KontikiError as error:
                 delay = backoff(failures, error)
                 is_safe = idempotent or not error.outcome_unknown
-                if not (error.is_retryable and is_safe and time.monotonic() + delay < deadline):
+                has_time = time.monotonic() + delay < deadline and not (give_up and give_up())
+                if not (error.is_retryable and is_safe and has_time):
                     raise after_unknown(error) if was_unknown else error from None
                 was_unknown |= error.outcome_unknown
             failures += 1
-            self.closed.wait(delay)
+            await self._back_off(delay)
 
-    def attempt(
+    async def attempt_async(
         self,
         method: str,
         request: Message,
@@ -162,14 +165,14 @@ class Connection:
                 f"the request has {len(data)} bytes, above the limit of {_REQUEST_BYTES_MAX}: "
                 "split it"
             )
-        node = self.node()
+        node = await self.node_async()
         try:
-            response = self._send(node, f"kontiki.v1.{method}", data, timeout, metadata)
+            response = await self._send(node, f"kontiki.v1.{method}", data, timeout, metadata)
             return response_type.FromString(response)
         except grpc.RpcError as status:
             raise self.failed(node, from_status(status, node.address)) from None
 
-    def node(self) -> Node:
+    async def node_async(self) -> Node:
         """Returns the current node. A new one must respond to a probe first, so that a request is
         not sent to a node that hangs, where its outcome would be unknown."""
         with self._lock:
@@ -178,9 +181,9 @@ class Connection:
             address = self._addresses[0]
             node = self._nodes.get(address)
             if node is None:
-                node = self._nodes[address] = Node(address, self._open(address))
+                node = self._nodes[address] = Node(address, self._open)
         if not node.responds:
-            self._probe(node)
+            await self._probe(node)
         return node
 
     def failed(self, node: Node, error: KontikiError) -> KontikiError:
@@ -213,7 +216,7 @@ class Connection:
         """Returns the headers of a call."""
         return (*self._login.metadata(), ("kontiki-isolation", "read_committed"))
 
-    def partition_count(self, topic: str) -> int:
+    async def partition_count_async(self, topic: str) -> int:
         """Returns the number of partitions of a topic, which is cached for a minute."""
         cached = self._partitions.get(topic)
         if cached is not None and time.monotonic() < cached[0]:
@@ -224,7 +227,7 @@ class Connection:
                 raise from_proto(response.topics[0].error)
 
         request = log_pb2.MetadataRequest(topics=[topic])
-        response = self.call(
+        response = await self.call_async(
             "Log/Metadata", request, log_pb2.MetadataResponse, idempotent=True, check=check
         )
         self._discover(response)
@@ -234,40 +237,36 @@ class Connection:
         self._partitions[topic] = (time.monotonic() + _METADATA_SECONDS, count)
         return count
 
+    def call_soon(self, function: Callable[[], None]) -> None:
+        """From any thread, calls a function in a thread that may use this connection."""
+        function()
+
     def forget_topic(self, topic: str) -> None:
         self._partitions.pop(topic, None)
 
-    def close(self) -> None:
+    async def close_async(self) -> None:
         """Cancels all open calls."""
         with self._lock:
             self.closed.set()
             nodes, self._nodes = self._nodes, {}
         for node in nodes.values():
-            node.channel.close()
+            await node.close()
 
-    def _open(self, address: str) -> grpc.Channel:
-        target = f"dns:///{address}"
-        if self._credentials is None:
-            return grpc.insecure_channel(target, self._options)
-        return grpc.secure_channel(target, self._credentials, self._options)
+    @abstractmethod
+    def _open(self, address: str) -> Channel: ...
 
-    def _send(
+    async def _back_off(self, delay: float) -> None:
+        await self.runtime.sleep(delay)
+
+    async def _send(
         self, node: Node, method: str, data: bytes, timeout: float, metadata: Metadata = ()
     ) -> bytes:
-        try:
-            call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = node.channel.unary_unary(
-                f"/{method}"
-            )
-            return call(data, timeout=timeout, metadata=self.metadata() + metadata)
-        except ValueError:
-            if self.closed.is_set():
-                raise ClosedError("the client is closed") from None
-            raise
+        return await node.unary(f"/{method}", data, timeout, self.metadata() + metadata)
 
-    def _probe(self, node: Node) -> None:
+    async def _probe(self, node: Node) -> None:
         """Checks that a node responds, and learns the addresses of the others from it."""
         try:
-            data = self._send(node, "kontiki.v1.Log/Metadata", b"", self._connect_timeout)
+            data = await self._send(node, "kontiki.v1.Log/Metadata", b"", self._connect_timeout)
             self._discover(log_pb2.MetadataResponse.FromString(data))
         except grpc.RpcError as status:
             error = from_status(status, node.address)
@@ -286,7 +285,85 @@ class Connection:
             self._addresses = list(dict.fromkeys([current, *kept, *known]))
 
 
-_connections: weakref.WeakSet[Connection] = weakref.WeakSet()
+class Connection(BaseConnection):
+    """The transport of a `Client`. Thread-safe."""
+
+    runtime = Threads()
+
+    call = blocking(BaseConnection.call_async)
+    attempt = blocking(BaseConnection.attempt_async)
+    node = blocking(BaseConnection.node_async)
+    partition_count = blocking(BaseConnection.partition_count_async)
+    close = blocking(BaseConnection.close_async)
+
+    @property
+    def _core(self) -> BaseConnection:
+        return self
+
+    async def attempt_async(
+        self,
+        method: str,
+        request: Message,
+        response_type: type[R],
+        timeout: float,
+        metadata: Metadata = (),
+    ) -> R:
+        # A program that wraps `attempt`, to trace calls or inject faults, sees every call.
+        return self.attempt(method, request, response_type, timeout, metadata)
+
+    def _open(self, address: str) -> Channel:
+        return BlockingChannel(f"dns:///{address}", self._credentials, self._options)
+
+    async def _back_off(self, delay: float) -> None:
+        self.closed.wait(delay)
+
+
+class AsyncConnection(BaseConnection):
+    """The transport of an `AsyncClient`. It belongs to the event loop of its first call."""
+
+    runtime: Tasks = Tasks()
+    _loop: asyncio.AbstractEventLoop | None = None
+    _probing: tuple[Node, asyncio.Task[KontikiError | None]] | None = None
+
+    call = BaseConnection.call_async
+
+    def call_soon(self, function: Callable[[], None]) -> None:
+        if self._loop is None:
+            function()
+        elif not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(function)
+
+    def check_loop(self) -> None:
+        self._loop = self._loop or asyncio.get_running_loop()
+        if self._loop is not asyncio.get_running_loop():
+            raise ClosedError(
+                "the client belongs to another event loop: create one for each loop, after any fork"
+            )
+
+    async def node_async(self) -> Node:
+        self.check_loop()
+        return await super().node_async()
+
+    def _open(self, address: str) -> Channel:
+        return AsyncChannel(f"dns:///{address}", self._credentials, self._options)
+
+    async def _probe(self, node: Node) -> None:
+        """Shares one probe among the waiting tasks. Thousands of probes would time out."""
+
+        async def probe() -> KontikiError | None:
+            try:
+                await BaseConnection._probe(self, node)
+            except KontikiError as error:
+                return error
+            return None
+
+        if self._probing is None or self._probing[0] is not node or self._probing[1].done():
+            self._probing = node, self.runtime.start(probe(), "kontiki-probe")
+        if (error := await asyncio.shield(self._probing[1])) is not None:
+            raise copy.copy(error)
+
+
+_connections: weakref.WeakSet[BaseConnection] = weakref.WeakSet()
 # Never closed or collected, because the parent process still uses their sockets.
 _inherited: list[Node] = []
 

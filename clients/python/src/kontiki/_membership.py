@@ -1,11 +1,11 @@
 """The membership of a consumer in its group: assignments, heartbeats and commits."""
 
-import threading
 import time
 from collections.abc import Iterable, Mapping, Sequence
 
 from kontiki import _codes
-from kontiki._connection import Connection, backoff, logger
+from kontiki._connection import BaseConnection, backoff, logger
+from kontiki._runtime import Flag
 from kontiki._stream import Stream
 from kontiki.errors import (
     ConflictError,
@@ -14,6 +14,7 @@ from kontiki.errors import (
     from_proto,
 )
 from kontiki.messages import to_ms
+from kontiki.unit import AsyncUnit
 from kontiki.v1 import groups_pb2 as pb
 
 Partition = tuple[str, int]
@@ -27,13 +28,14 @@ _LEAVE_SECONDS = 5.0
 
 
 class Membership:
-    """Keeps a `Join` stream open, in two threads, while the application processes records."""
+    """Keeps a `Join` stream open, in the background, while the application processes records."""
 
     def __init__(
         self,
-        connection: Connection,
+        connection: BaseConnection,
         group: str,
         topics: Sequence[str],
+        pattern: str,
         session: float,
         rebalance: float,
     ) -> None:
@@ -42,11 +44,12 @@ class Membership:
         self._member = pb.JoinGroupRequest.Member(
             group=group,
             topics=topics,
+            pattern=pattern,
             session_ms=to_ms(session),
             rebalance_ms=to_ms(rebalance),
             client="kontiki-python",
         )
-        self._changed = threading.Condition()
+        self._changed = connection.runtime.condition()
         # The offset at which each partition was assigned. Includes revoked, unreleased ones.
         self._owned: dict[Partition, int | None] = {}
         self._assigned: set[Partition] = set()
@@ -59,13 +62,16 @@ class Membership:
         self._committed: pb.JoinGroupResponse.Committed | None = None
         self._heard_at = self._opened_at = time.monotonic()
         self._error: KontikiError | None = None
-        self._leaving = threading.Event()
+        self._leaving = Flag(connection.runtime)
         self._stream = Stream(
-            connection, "Groups/Join", self._join_request, pb.JoinGroupResponse, bidirectional=True
+            connection,
+            "Groups/Join",
+            self._join_request,
+            pb.JoinGroupResponse,
+            senders=self._changed,
         )
-        self._reader = threading.Thread(target=self._read, name="kontiki-group", daemon=True)
-        self._reader.start()
-        threading.Thread(target=self._beat, name="kontiki-heartbeat", daemon=True).start()
+        self._join_reader = connection.runtime.spawn(self._read(), "kontiki-group")
+        connection.runtime.spawn(self._beat(), "kontiki-heartbeat")
 
     def version(self) -> int:
         """Returns a number that changes with the assignment, or raises the member's error."""
@@ -74,9 +80,9 @@ class Membership:
             self._expire()
             return self._version
 
-    def wait(self, version: int, timeout: float) -> None:
+    async def wait(self, version: int, timeout: float) -> None:
         with self._changed:
-            self._changed.wait_for(lambda: self._version != version or self._error, timeout)
+            await self._changed.until(lambda: self._version != version or self._error, timeout)
 
     def assignment(self) -> tuple[int, dict[Partition, int | None]]:
         """Returns the incarnation, and the offset at which each partition was assigned."""
@@ -92,30 +98,36 @@ class Membership:
             if revoked:
                 self._stream.send(pb.JoinGroupRequest(released=_encode(revoked)))
 
-    def commit(self, incarnation: int, offsets: Mapping[Partition, int]) -> None:
+    async def commit(self, incarnation: int, offsets: Mapping[Partition, int]) -> None:
         """Commits offsets, and repeats that on a new call if the open one fails."""
         commit = [pb.GroupOffset(topic=t, partition=p, offset=o) for (t, p), o in offsets.items()]
         deadline = time.monotonic() + self._connection.timeout
         failures = 0
-        while errors := self._try_commit(incarnation, commit, deadline):
+        while errors := await self._try_commit(incarnation, commit, deadline):
             for error in errors:
                 is_transient = error.is_retryable or error.code == _codes.GROUP_EPOCH_STALE
                 if not is_transient or time.monotonic() >= deadline:
                     raise error
-            time.sleep(backoff(failures, errors[0]))
+            await self._connection.runtime.sleep(backoff(failures, errors[0]))
             failures += 1
 
-    def leave(self) -> None:
+    async def leave(self) -> None:
         """Leaves the group, so that the partitions are reassigned at once."""
         with self._changed:
             self._leaving.set()
             self._stream.send(pb.JoinGroupRequest(leave=True))
-        self._reader.join(_LEAVE_SECONDS)
-        self._stream.close()
+        try:
+            await self._join_reader(_LEAVE_SECONDS)
+        finally:
+            self._stream.close()
 
-    def _try_commit(
+    async def _try_commit(
         self, incarnation: int, commit: list[pb.GroupOffset], deadline: float
     ) -> list[KontikiError]:
+        def has_news() -> bool:
+            is_current = (self._calls, self._incarnation) == (sent_on, incarnation)
+            return self._committed is not None or self._error is not None or not is_current
+
         with self._changed:
             self._commit_id += 1
             self._committed, sent_on = None, -1
@@ -127,7 +139,7 @@ class Membership:
                 if sent_on != self._calls:
                     sent_on = self._calls
                     self._stream.send(pb.JoinGroupRequest(commit=commit, commit_id=self._commit_id))
-                if not self._changed.wait(deadline - time.monotonic()):
+                if not await self._changed.until(has_news, deadline - time.monotonic()):
                     raise UnknownOutcomeError("no node confirmed the commit within the timeout")
             return [from_proto(failure.error) for failure in self._committed.failures]
 
@@ -148,10 +160,10 @@ class Membership:
             request.member.owned.extend(_encode(self._owned))
             return request
 
-    def _read(self) -> None:
+    async def _read(self) -> None:
         while not self._leaving.is_set():
             try:
-                for response in self._stream:
+                while (response := await self._stream.read()) is not None:
                     self._handle(response)
             except KontikiError as error:
                 with self._changed:
@@ -162,7 +174,7 @@ class Membership:
                         self._changed.notify_all()
                         if not error.is_retryable:
                             self._leaving.set()
-            self._leaving.wait(0.1)
+            await self._leaving.wait(0.1)
 
     def _handle(self, response: pb.JoinGroupResponse) -> None:
         with self._changed:
@@ -185,8 +197,8 @@ class Membership:
                 self._version += 1
             self._changed.notify_all()
 
-    def _beat(self) -> None:
-        while not self._leaving.wait(self._session / 4):
+    async def _beat(self) -> None:
+        while not await self._leaving.wait(self._session / 4):
             with self._changed:
                 self._expire()
                 silence = time.monotonic() - max(self._heard_at, self._opened_at)
@@ -210,6 +222,38 @@ class Membership:
         self._incarnation += 1
         self._version += 1
         self._changed.notify_all()
+
+
+class FixedAssignment:
+    """Replaces `Membership` if the application chooses the partitions. It only stores offsets."""
+
+    def __init__(
+        self, connection: BaseConnection, group: str, offsets: dict[Partition, int | None]
+    ) -> None:
+        self._connection = connection
+        self._group = group
+        self._offsets = offsets
+
+    def version(self) -> int:
+        return 1
+
+    async def wait(self, version: int, timeout: float) -> None:
+        await self._connection.runtime.sleep(timeout)
+
+    def assignment(self) -> tuple[int, dict[Partition, int | None]]:
+        return 0, self._offsets
+
+    def release(self, in_use: Iterable[Partition]) -> None:
+        pass
+
+    async def commit(self, incarnation: int, offsets: Mapping[Partition, int]) -> None:
+        unit = AsyncUnit(self._connection)
+        for (topic, number), offset in offsets.items():
+            unit.commit_offset(self._group, topic, number, offset, expected="any")
+        await unit.commit()
+
+    async def leave(self) -> None:
+        pass
 
 
 def _encode(partitions: Iterable[Partition]) -> list[pb.TopicPartition]:

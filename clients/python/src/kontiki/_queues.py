@@ -6,7 +6,8 @@ from collections.abc import Iterable
 from google.protobuf.message import Message as Request
 
 from kontiki import messages
-from kontiki._connection import Connection
+from kontiki._blocking import blocking
+from kontiki._connection import BaseConnection
 from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import InvalidError, RequestFailedError, from_proto
 from kontiki.messages import Action, Data, Headers, Message, OutgoingMessage, Reply, to_ms
@@ -14,29 +15,31 @@ from kontiki.v1 import queue_pb2 as pb
 from kontiki.v1 import requests_pb2
 
 
-class QueueCalls:
-    """The part of `Client` that handles messages."""
+class AsyncQueueCalls:
+    """`QueueCalls` for asyncio."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: BaseConnection) -> None:
         self._connection = connection
 
-    def send(self, queue: str, message: Data | OutgoingMessage) -> str:
+    async def send(self, queue: str, message: Data | OutgoingMessage) -> str:
         """Sends a message, and returns its id once a quorum has stored it.
 
         An attempt with an unknown outcome is retried only if the message has a deduplication id.
         """
-        return self.send_batch(queue, [message])[0]
+        return (await self.send_batch(queue, [message]))[0]
 
-    def send_batch(self, queue: str, batch: Iterable[Data | OutgoingMessage]) -> list[str]:
+    async def send_batch(self, queue: str, batch: Iterable[Data | OutgoingMessage]) -> list[str]:
         """Sends 1 to 1,000 messages atomically, and returns their ids."""
         if isinstance(batch, str | bytes):
             raise TypeError("expected several messages: use send() for one")
         request = pb.SendRequest(queue=queue, messages=map(messages.encode_message, batch))
         is_safe = all(message.deduplication_id for message in request.messages)
-        response = self._connection.call("Queue/Send", request, pb.SendResponse, idempotent=is_safe)
+        response = await self._connection.call_async(
+            "Queue/Send", request, pb.SendResponse, idempotent=is_safe
+        )
         return [result.message_id for result in response.results]
 
-    def receive(
+    async def receive(
         self,
         queue: str,
         *,
@@ -61,7 +64,7 @@ class QueueCalls:
             consumer=consumer,
         )
         request = pb.ReceiveAttemptRequest(receive=receive, attempt_id=uuid.uuid4().hex)
-        response = self._connection.call(
+        response = await self._connection.call_async(
             "Queue/ReceiveAttempt",
             request,
             pb.ReceiveResponse,
@@ -71,7 +74,7 @@ class QueueCalls:
         )
         return [messages.decode_message(queue, message) for message in response.messages]
 
-    def acknowledge(self, message: Message, *, even_if_ended: bool = False) -> None:
+    async def acknowledge(self, message: Message, *, even_if_ended: bool = False) -> None:
         """Removes a message from its queue.
 
         Raises `LeaseEndedError` if the lease has ended, unless `even_if_ended` is set and the
@@ -80,9 +83,9 @@ class QueueCalls:
         request = pb.AcknowledgeRequest(
             queue=message.queue, receipts=[message.receipt], even_if_ended=even_if_ended
         )
-        self._settle(message, "acknowledge", request)
+        await self._settle(message, "acknowledge", request)
 
-    def release(
+    async def release(
         self,
         message: Message,
         *,
@@ -108,25 +111,25 @@ class QueueCalls:
             error_class=messages.error_class(error_class),
             unattempted=unattempted,
         )
-        self._settle(message, "release", request)
+        await self._settle(message, "release", request)
 
-    def reject(self, message: Message, error: str = "") -> None:
+    async def reject(self, message: Message, error: str = "") -> None:
         """Moves a message to the dead-letter queue, or drops it if there is none."""
         request = pb.RejectRequest(
             queue=message.queue, receipts=[message.receipt], error=messages.error_text(error)
         )
-        self._settle(message, "reject", request)
+        await self._settle(message, "reject", request)
 
-    def extend(self, message: Message, lease: float) -> None:
+    async def extend(self, message: Message, lease: float) -> None:
         """Sets the lease of a message to end `lease` seconds from now."""
         request = pb.ExtendRequest(
             queue=message.queue, receipts=[message.receipt], lease_ms=to_ms(lease)
         )
-        self._connection.call(
+        await self._connection.call_async(
             "Queue/Extend", request, pb.SettleResponse, idempotent=True, check=_check
         )
 
-    def request(
+    async def request(
         self,
         queue: str,
         body: Data,
@@ -151,7 +154,7 @@ class QueueCalls:
             priority=priority,
             group=group,
         )
-        response = self._connection.call(
+        response = await self._connection.call_async(
             "Requests/Request",
             request,
             requests_pb2.RequestResponse,
@@ -163,7 +166,7 @@ class QueueCalls:
             raise RequestFailedError(response.error)
         return Reply(response.body, messages.decode_headers(response.headers))
 
-    def reply(
+    async def reply(
         self, message: Message, body: Data = b"", *, headers: Headers = (), error: str | None = None
     ) -> None:
         """Replies to a request. Raises `NotFoundError` if its caller is no longer waiting."""
@@ -180,14 +183,30 @@ class QueueCalls:
         )
         # A waiting caller takes one reply, but a reply queue would store each attempt.
         is_safe = not address.startswith(b"queue:")
-        self._connection.call(
+        await self._connection.call_async(
             "Requests/Reply", request, requests_pb2.ReplyResponse, idempotent=is_safe
         )
 
-    def _settle(self, message: Message, action: Action, request: Request) -> None:
+    async def _settle(self, message: Message, action: Action, request: Request) -> None:
         method = f"Queue/{action.capitalize()}"
-        self._connection.call(method, request, pb.SettleResponse, idempotent=True, check=_check)
+        await self._connection.call_async(
+            method, request, pb.SettleResponse, idempotent=True, check=_check
+        )
         message.settled = action
+
+
+class QueueCalls:
+    """The part of `Client` that handles messages."""
+
+    send = blocking(AsyncQueueCalls.send)
+    send_batch = blocking(AsyncQueueCalls.send_batch)
+    receive = blocking(AsyncQueueCalls.receive)
+    acknowledge = blocking(AsyncQueueCalls.acknowledge)
+    release = blocking(AsyncQueueCalls.release)
+    reject = blocking(AsyncQueueCalls.reject)
+    extend = blocking(AsyncQueueCalls.extend)
+    request = blocking(AsyncQueueCalls.request)
+    reply = blocking(AsyncQueueCalls.reply)
 
 
 def _check(response: pb.SettleResponse) -> None:

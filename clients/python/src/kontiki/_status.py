@@ -1,5 +1,7 @@
 """Converts gRPC statuses to exceptions."""
 
+from typing import Any
+
 import grpc
 from google.protobuf import any_pb2, empty_pb2, unknown_fields
 from google.protobuf.message import DecodeError
@@ -35,8 +37,8 @@ def from_status(status: grpc.RpcError, address: str) -> errors.KontikiError:
 
 def _details(status: grpc.RpcError) -> errors_pb2.Error | None:
     # Reads google.rpc.Status as unknown fields, which saves a dependency on its definition.
-    trailers: object = status.trailing_metadata()
-    for name, value in trailers if isinstance(trailers, tuple) else ():
+    trailers: Any = status.trailing_metadata()
+    for name, value in trailers or ():
         if name != "grpc-status-details-bin":
             continue
         try:

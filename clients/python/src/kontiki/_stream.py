@@ -1,16 +1,17 @@
 """Streaming calls that continue on another node when theirs fails."""
 
-import itertools
-import threading
+import asyncio
 import time
-from collections.abc import Callable, Iterator
-from queue import SimpleQueue
+from collections.abc import Callable
 from typing import Generic
 
 import grpc
 from google.protobuf.message import Message
 
-from kontiki._connection import Connection, R, backoff
+from kontiki._channels import Call
+from kontiki._connection import BaseConnection, R, backoff
+from kontiki._node import Node
+from kontiki._runtime import Condition, Flag
 from kontiki._status import from_status
 from kontiki.conversion import Metadata
 from kontiki.errors import ClosedError, KontikiError, UnavailableError
@@ -20,95 +21,108 @@ _HEALTHY_SECONDS = 15.0
 
 
 class Stream(Generic[R]):
-    """A server-streaming or bidirectional call.
+    """A server-streaming or bidirectional call. One thread or task reads; others may do the rest.
 
-    Iteration opens the call and yields its responses. After a retryable error it opens the call
-    again, with a new request from `first`, which must say where to resume. It raises other errors,
-    and retryable ones that last for the client's timeout. It ends when the node ends the call or
-    after `close`. One thread iterates; any thread may call the other methods.
+    Args:
+        first: Returns the request that opens the call, which must say where to resume.
+        senders: Makes the call bidirectional. Callers of `send` hold this condition, so that their
+            change is either in the first request or sent after it.
     """
 
     def __init__(
         self,
-        connection: Connection,
+        connection: BaseConnection,
         method: str,
         first: Callable[[], Message],
         response_type: type[R],
         *,
-        bidirectional: bool = False,
+        senders: Condition | None = None,
         metadata: Metadata = (),
     ) -> None:
         self._connection = connection
         self._method = f"/kontiki.v1.{method}"
         self._first = first
         self._response_type = response_type
-        self._bidirectional = bidirectional
+        self._is_bidirectional = senders is not None
+        self._opening = senders or connection.runtime.condition()
         self._metadata = metadata
-        self._requests: SimpleQueue[bytes | None] | None = None
-        self._cancel: Callable[[], object] = lambda: None
-        self._closed = threading.Event()
+        self._open: tuple[Node, Call] | None = None
+        self._closed = Flag(connection.runtime)
 
-    def __iter__(self) -> Iterator[R]:
+    async def read(self) -> R | None:
+        """Returns the next response, or None if the node ends the call or after `close`.
+
+        It opens the call if needed, and again after a retryable error. It raises other errors, and
+        retryable ones that last for the client's timeout.
+        """
         failures, deadline = 0, 0.0
         while not self._closed.is_set():
-            opened_at = time.monotonic()
+            started = time.monotonic()
             try:
-                for response in self._attempt():
-                    failures = 0
-                    yield response
-                return
+                return await self._attempt()
             except KontikiError as error:
                 if self._closed.is_set():
-                    return
+                    break
                 now = time.monotonic()
-                if failures == 0 or now - opened_at > _HEALTHY_SECONDS:
+                if failures == 0 or now - started > _HEALTHY_SECONDS:
                     failures, deadline = 0, now + self._connection.timeout
                 if not error.is_retryable or now >= deadline:
                     raise
-                self._closed.wait(backoff(failures, error))
+                await self._closed.wait(backoff(failures, error))
                 failures += 1
+        return None
 
     def send(self, request: Message) -> None:
         """Sends a request on the open call. It is lost if that call fails or none is open."""
-        if (requests := self._requests) is not None:
-            requests.put(request.SerializeToString())
+        if (opened := self._open) is not None:
+            opened[1].send(request.SerializeToString())
 
     def reopen(self) -> None:
-        """Abandons the open call, so that iteration continues on the next node."""
-        self._cancel()
+        """Abandons the open call, so that reading continues on the next node."""
+        if (opened := self._open) is not None:
+            opened[1].cancel()
 
     def close(self) -> None:
-        """Cancels the call and ends the iteration."""
+        """Cancels the call and ends a waiting read."""
         self._closed.set()
-        self._cancel()
+        self._end_call()
 
-    def _attempt(self) -> Iterator[R]:
-        node = self._connection.node()
-        # Set before `first` runs, so that a concurrent change is either in its request or sent.
-        requests = self._requests = SimpleQueue()
+    async def _attempt(self) -> R | None:
+        if self._connection.closed.is_set():
+            self._end_call()
+            raise ClosedError("the client is closed")
+        node, call = self._open or await self._start_call()
+        stays_open = False
         try:
-            first = self._first().SerializeToString()
-            rest = iter(requests.get, None) if self._bidirectional else ()
-            try:
-                method: grpc.StreamStreamMultiCallable[bytes, bytes]
-                method = node.channel.stream_stream(self._method)
-                metadata = self._connection.metadata() + self._metadata
-                call = method(itertools.chain([first], rest), metadata=metadata)
-            except ValueError:
-                raise ClosedError("the client is closed") from None
-            self._cancel = call.cancel
-            try:
-                if not self._closed.is_set():
-                    yield from map(self._response_type.FromString, call)
-            finally:
-                call.cancel()
+            if self._closed.is_set() or (data := await call.read()) is None:
+                return None
+            response = self._response_type.FromString(data)
+            stays_open = True
+            return response
+        except asyncio.CancelledError:
+            stays_open = True
+            raise
         except grpc.RpcError as status:
             if self._closed.is_set():
-                return
+                return None
             error = from_status(status, node.address)
             if error.outcome_unknown:
                 error = UnavailableError(str(error), error.code, error.retry_after)
             raise self._connection.failed(node, error) from None
         finally:
-            self._requests = None
-            requests.put(None)  # Ends the gRPC thread that reads the requests.
+            if not stays_open:
+                self._open = None
+                node.end_stream(call)
+
+    async def _start_call(self) -> tuple[Node, Call]:
+        node = await self._connection.node_async()
+        metadata = self._connection.metadata() + self._metadata
+        with self._opening:
+            first = self._first().SerializeToString()
+            call = node.start_stream(self._method, first, metadata, self._is_bidirectional)
+            self._open = node, call
+        return node, call
+
+    def _end_call(self) -> None:
+        if (opened := self._open) is not None:
+            opened[0].end_stream(opened[1])

@@ -5,7 +5,8 @@ from dataclasses import dataclass
 
 from google.protobuf.message import Message as Request
 
-from kontiki._connection import Connection, R
+from kontiki._blocking import blocking
+from kontiki._connection import BaseConnection, R
 from kontiki.errors import NotFoundError
 from kontiki.v1 import queue_pb2, topics_pb2
 
@@ -44,13 +45,13 @@ class QueueInfo:
     consumers: int
 
 
-class AdminCalls:
-    """The part of `Client` that manages topics and queues."""
+class AsyncAdminCalls:
+    """`AdminCalls` for asyncio."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: BaseConnection) -> None:
         self._connection = connection
 
-    def create_topic(
+    async def create_topic(
         self,
         name: str,
         *,
@@ -62,15 +63,15 @@ class AdminCalls:
         request = topics_pb2.CreateTopicRequest(
             topic=name, partitions=partitions, settings=_encode(settings), if_not_exists=exist_ok
         )
-        self._connection.call(
+        await self._connection.call_async(
             "Topics/CreateTopic", request, topics_pb2.CreateTopicResponse, idempotent=exist_ok
         )
         self._connection.forget_topic(name)
 
-    def describe_topic(self, name: str) -> TopicInfo:
+    async def describe_topic(self, name: str) -> TopicInfo:
         """Returns a topic's settings and offsets."""
         request = topics_pb2.DescribeTopicRequest(topic=name)
-        topic = self._connection.call(
+        topic = await self._connection.call_async(
             "Topics/DescribeTopic", request, topics_pb2.DescribeTopicResponse, idempotent=True
         )
         partitions = tuple(
@@ -81,44 +82,59 @@ class AdminCalls:
         )
         return TopicInfo(topic.topic, topic.topic_id, dict(topic.settings), partitions)
 
-    def delete_topic(self, name: str, *, missing_ok: bool = False) -> None:
+    async def delete_topic(self, name: str, *, missing_ok: bool = False) -> None:
         """Deletes a topic and its records."""
         request = topics_pb2.DeleteTopicRequest(topic=name)
-        self._delete("Topics/DeleteTopic", request, topics_pb2.DeleteTopicResponse, missing_ok)
+        await self._delete(
+            "Topics/DeleteTopic", request, topics_pb2.DeleteTopicResponse, missing_ok
+        )
         self._connection.forget_topic(name)
 
-    def create_queue(
+    async def create_queue(
         self, name: str, *, settings: Settings | None = None, exist_ok: bool = False
     ) -> None:
         """Creates a queue. `exist_ok` accepts an existing one with the same settings."""
         request = queue_pb2.CreateQueueRequest(
             queue=name, settings=_encode(settings), if_not_exists=exist_ok
         )
-        self._connection.call(
+        await self._connection.call_async(
             "Queue/CreateQueue", request, queue_pb2.CreateQueueResponse, idempotent=exist_ok
         )
 
-    def describe_queue(self, name: str) -> QueueInfo:
+    async def describe_queue(self, name: str) -> QueueInfo:
         """Returns a queue's settings and counts."""
         request = queue_pb2.DescribeQueueRequest(queue=name)
-        q = self._connection.call(
+        q = await self._connection.call_async(
             "Queue/DescribeQueue", request, queue_pb2.DescribeQueueResponse, idempotent=True
         )
         return QueueInfo(
             q.queue, q.queue_id, dict(q.settings), q.available, q.leased, q.scheduled, q.consumers
         )
 
-    def delete_queue(self, name: str, *, missing_ok: bool = False) -> None:
+    async def delete_queue(self, name: str, *, missing_ok: bool = False) -> None:
         """Deletes a queue and its messages."""
         request = queue_pb2.DeleteQueueRequest(queue=name)
-        self._delete("Queue/DeleteQueue", request, queue_pb2.DeleteQueueResponse, missing_ok)
+        await self._delete("Queue/DeleteQueue", request, queue_pb2.DeleteQueueResponse, missing_ok)
 
-    def _delete(self, method: str, request: Request, response: type[R], missing_ok: bool) -> None:
+    async def _delete(
+        self, method: str, request: Request, response: type[R], missing_ok: bool
+    ) -> None:
         try:
-            self._connection.call(method, request, response, idempotent=missing_ok)
+            await self._connection.call_async(method, request, response, idempotent=missing_ok)
         except NotFoundError:
             if not missing_ok:
                 raise
+
+
+class AdminCalls:
+    """The part of `Client` that manages topics and queues."""
+
+    create_topic = blocking(AsyncAdminCalls.create_topic)
+    describe_topic = blocking(AsyncAdminCalls.describe_topic)
+    delete_topic = blocking(AsyncAdminCalls.delete_topic)
+    create_queue = blocking(AsyncAdminCalls.create_queue)
+    describe_queue = blocking(AsyncAdminCalls.describe_queue)
+    delete_queue = blocking(AsyncAdminCalls.delete_queue)
 
 
 def _encode(settings: Settings | None) -> dict[str, str]:

@@ -1,78 +1,39 @@
-"""A member of a consumer group."""
+"""Members of a consumer group, synchronous and for asyncio."""
 
+import asyncio
 import math
+import sys
 import threading
 import time
-from collections import deque
-from collections.abc import Iterator, Sequence
-from typing import Literal
+from collections.abc import AsyncIterator, Iterator
 
-from kontiki._connection import Connection, logger
-from kontiki._membership import Membership, Partition
-from kontiki._process import Owner
-from kontiki.conversion import Conversion, metadata_of
-from kontiki.errors import (
-    ClosedError,
-    DeniedError,
-    InvalidError,
-    KontikiError,
-    OffsetOutOfRangeError,
-    from_proto,
-)
-from kontiki.messages import Record, decode_record
-from kontiki.v1 import log_pb2 as pb
+from kontiki import _callbacks, _codes
+from kontiki._blocking import run
+from kontiki._connection import AsyncConnection, BaseConnection, logger
+from kontiki._fetcher import Start as Start
+from kontiki._polling import BaseConsumer, ConsumerOptions
+from kontiki._runtime import TaskLock, Work, close_after
+from kontiki.errors import ClosedError, ConflictError
+from kontiki.messages import Record
 
-Start = Literal["earliest", "latest"]
-
-_COMMIT_SECONDS = 1.0
-# Also the longest time for which a waiting poll delays a rebalance or `stop`.
-_FETCH_SECONDS = 0.5
-_PARTITIONS_PER_REQUEST = 1024
+_CALLBACK = "a rebalance callback"
 
 
-class Consumer:
+class Consumer(BaseConsumer):
     """Reads the partitions that its group assigns to it. Create it with `Client.consumer`.
 
     Delivery is at least once. A record counts as processed when the application asks for more
-    records, calls `commit`, or leaves the `with` block without an exception. Calls from several
-    threads are serialized, but then one thread's poll marks the other's records as processed.
+    records, calls `commit`, or leaves the `with` block without an exception. The last does not
+    cover the rest of a poll's result that a loop has left early. Calls from several threads are
+    serialized, but then one thread's poll marks the other's records as processed.
     """
 
-    def __init__(
-        self,
-        connection: Connection,
-        group: str,
-        topics: Sequence[str],
-        start: Start,
-        auto_commit: bool,
-        session_timeout: float,
-        rebalance_timeout: float,
-        convert: Conversion | None = None,
-    ) -> None:
-        if start not in ("earliest", "latest"):
-            raise InvalidError(f'start is {start!r}, expected "earliest" or "latest"')
-        if not topics or session_timeout <= 0:
-            raise InvalidError("a consumer needs at least one topic and a session_timeout above 0")
-        for topic in topics:
-            connection.partition_count(topic)  # A misspelled topic would just stay silent.
-        self._connection = connection
-        self._owner = Owner("consumer")
-        self._start = start
-        self._metadata = metadata_of(convert)
-        self._auto_commit = auto_commit
+    def __init__(self, connection: BaseConnection, options: ConsumerOptions) -> None:
+        super().__init__(connection, options)
+        for callback in filter(None, (options.on_assign, options.on_revoke, options.on_lost)):
+            _callbacks.check(callback, _CALLBACK)
         self._lock = threading.RLock()
-        self._stopped = threading.Event()
-        self._is_closed = False
-        self._version = self._incarnation = 0
-        # The next offset to fetch in each partition; None until it is looked up.
-        self._positions: dict[Partition, int | None] = {}
-        # Each record has the offset to commit after it.
-        self._buffer: deque[tuple[Record, int]] = deque()
-        # The offsets to commit, before and after the application has processed their records.
-        self._returned: dict[Partition, int] = {}
-        self._processed: dict[Partition, int] = {}
-        self._commit_at = time.monotonic() + _COMMIT_SECONDS
-        self._membership = Membership(connection, group, topics, session_timeout, rebalance_timeout)
+        run(self._open())
 
     def __enter__(self) -> "Consumer":
         return self
@@ -82,20 +43,15 @@ class Consumer:
             return
         with self._lock:
             if exception is None:
+                self._take_back_unreached()
                 self._mark_processed()
             self.close()
 
     def __iter__(self) -> Iterator[Record]:
         """Yields records until `stop` or `close` is called."""
         while not self._stopped.is_set():
-            yield from self.poll(max_records=1)
-
-    @property
-    def assignment(self) -> list[tuple[str, int]]:
-        """The topic and number of each partition, as of the last poll."""
-        self._owner.check()
-        with self._lock:
-            return sorted(self._positions)
+            if records := self.poll(max_records=1):
+                yield records[0]
 
     def poll(self, timeout: float | None = None, *, max_records: int = 500) -> list[Record]:
         """Returns the next records, or none if the wait ends at `timeout` seconds or `stop`.
@@ -103,40 +59,16 @@ class Consumer:
         While the cluster is unavailable, the call can last for the client's timeout.
         """
         self._owner.check()
-        if max_records < 1:
-            raise InvalidError(f"max_records is {max_records}, expected at least 1")
-        deadline = time.monotonic() + (math.inf if timeout is None else timeout)
         with self._lock:
-            if self._is_closed:
-                raise ClosedError("the consumer is closed")
-            self._mark_processed()
-            self._maintain()
-            while not self._buffer and not self._stopped.is_set():
-                wait = max(0.0, min(deadline - time.monotonic(), _FETCH_SECONDS))
-                if self._positions:
-                    self._fetch(wait)
-                else:
-                    self._membership.wait(self._version, wait)
-                self._maintain()
-                if time.monotonic() >= deadline:
-                    break
-            taken = [self._buffer.popleft() for _ in range(min(max_records, len(self._buffer)))]
-            for record, next_offset in taken:
-                self._returned[record.topic, record.partition] = next_offset
-            return [record for record, _ in taken]
+            return run(self._poll(timeout, max_records))
 
     def commit(self) -> None:
         """Commits all records returned so far. Raises `ConflictError` if a partition was lost."""
         self._owner.check()
         with self._lock:
-            if self._is_closed:
-                raise ClosedError("the consumer is closed")
+            self._check_usable()
             self._mark_processed()
-            self._commit()
-
-    def stop(self) -> None:
-        """Ends the iteration and any waiting poll. Safe in another thread or a signal handler."""
-        self._stopped.set()
+            run(self._commit())
 
     def close(self) -> None:
         """Commits the processed records if `auto_commit` is set, and leaves the group."""
@@ -144,112 +76,150 @@ class Consumer:
             return  # The membership and the offsets are those of the parent process.
         self.stop()
         with self._lock:
-            if not self._is_closed:
-                self._is_closed = True
-                try:
-                    self._commit_automatically()
-                finally:
-                    self._membership.leave()
+            run(self._close())
 
-    def _mark_processed(self) -> None:
-        self._processed.update(self._returned)
-        self._returned.clear()
+    async def _complete(self, result: object) -> None:
+        _callbacks.completed(result, _CALLBACK)
 
-    def _commit(self) -> None:
-        if self._processed:
-            self._membership.commit(self._incarnation, self._processed)
-            self._processed.clear()
 
-    def _commit_automatically(self) -> None:
+class AsyncConsumer(BaseConsumer):
+    """`Consumer` for asyncio. It joins with `async with`, or else with the first poll.
+
+    One task reads at a time. A record counts as processed when that task asks for more, or at
+    `commit`. Leaving the block does not count, because a cancellation may have been caught within
+    it. The records that a cancelled task held are returned again.
+    """
+
+    _connection: AsyncConnection
+
+    def __init__(self, connection: BaseConnection, options: ConsumerOptions) -> None:
+        super().__init__(connection, options)
+        for callback in (options.on_assign, options.on_revoke, options.on_lost):
+            _callbacks.check_async(callback, _CALLBACK)
+        self._lock = TaskLock()
+        # The task that has the returned records, and whether it got them from `async for`.
+        self._reader: asyncio.Task[object] | None = None
+        self._is_in_loop = False
+        self._cancellations = 0
+
+    async def __aenter__(self) -> "AsyncConsumer":
+        self._check_usable()
+        await self._lock.run(self._open)
+        return self
+
+    async def __aexit__(self, _: object, error: object, __: object) -> None:
+        await close_after(error, self.close(), "consumer")
+
+    def __aiter__(self) -> AsyncIterator[Record]:
+        """Yields records until `stop`. The one at which a loop is left is returned again."""
+        return _Iteration(self)
+
+    def poll(self, timeout: float | None = None, *, max_records: int = 500) -> Work[list[Record]]:
+        """A coroutine like `Consumer.poll`. If it is cancelled, no record is lost."""
+        # Not `async`, because `wait_for` may run the coroutine in another task than the caller's.
+        return self._read(asyncio.current_task(), timeout, max_records)
+
+    def commit(self) -> Work[None]:
+        """A coroutine that commits the records returned so far.
+
+        It omits those that another task still holds, or whose processing was cancelled.
+        """
+        self._check_usable()
+        is_reader = self._reader is asyncio.current_task()
+        if self._has_lost_reader() or (is_reader and _is_handling_cancellation()):
+            self._take_back()
+        elif is_reader or (self._reader is not None and self._reader.done()):
+            if not self._result.loops:
+                self._take_back_unreached()
+            self._mark_processed()
+        return self._commit_processed(self._incarnation)
+
+    async def close(self) -> None:
+        """Commits the processed records if `auto_commit` is set, and leaves the group."""
+        if self._owner.is_current:
+            self.stop()
+            await self._lock.run(self._close)
+
+    async def _commit_processed(self, incarnation: int) -> None:
+        self._commits_waiting += 1
         try:
-            if self._auto_commit:
-                self._commit()
-        except KontikiError as error:
-            if isinstance(error, DeniedError | InvalidError):
+            await self._lock.run(self._commit)
+        finally:
+            self._commits_waiting -= 1
+        if incarnation != self._incarnation:
+            message = "the member has lost its partitions: their records are read again"
+            raise ConflictError(message, _codes.GROUP_NOT_ASSIGNED)
+
+    async def _read(
+        self, task: asyncio.Task[object] | None, timeout: float | None, max_records: int
+    ) -> list[Record]:
+        async def read() -> list[Record]:
+            self._check_usable()
+            await self._open()
+            if self._is_in_loop or self._has_lost_reader():
+                self._take_back()
+            self._take_back_unreached(even_last=True)
+            self._reader, self._cancellations, self._is_in_loop = task, _cancellations(task), False
+            return await self._poll(deadline - time.monotonic(), max_records)
+
+        self._connection.check_loop()
+        deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+        while not (records := await self._lock.run(read)):
+            await asyncio.sleep(0)  # Without partitions, a loop of `poll(0)` would never suspend.
+            if self.stopped or time.monotonic() >= deadline:
+                break
+        return records
+
+    def _has_lost_reader(self) -> bool:
+        """Whether the task with the returned records has failed or been cancelled since."""
+        if (reader := self._reader) is None or not self._returned:
+            return False
+        if reader.cancelled() or _cancellations(reader) > self._cancellations:
+            return True
+        if reader.done() and (error := reader.exception()) is not None:
+            logger.warning("repeating the records of a task that has failed", exc_info=error)
+            return True
+        # Python 3.10 does not show whether a task has caught a cancellation.
+        return reader.done() and not hasattr(reader, "cancelling")
+
+    async def _complete(self, result: object) -> None:
+        await _callbacks.awaited(result, _CALLBACK)
+
+
+class _Iteration(AsyncIterator[Record]):
+    """One loop over a consumer. Unlike a generator, it continues after a cancelled step."""
+
+    def __init__(self, consumer: AsyncConsumer) -> None:
+        self._consumer = consumer
+        self._last: list[Record] | None = None
+
+    def __anext__(self) -> Work[Record]:
+        return self._next(asyncio.current_task())
+
+    async def _next(self, task: asyncio.Task[object] | None) -> Record:
+        consumer = self._consumer
+        if consumer._result is self._last and not consumer._has_lost_reader():
+            consumer._mark_processed()
+        while not consumer._stopped.is_set():
+            try:
+                self._last = await consumer._read(task, None, 1)
+            except ClosedError:
+                if consumer._is_closed:
+                    break
                 raise
-            logger.warning("failed to commit, so records may be read again: %s", error)
-        self._commit_at = time.monotonic() + _COMMIT_SECONDS
+            if self._last:
+                consumer._is_in_loop = True
+                return self._last[0]
+        raise StopAsyncIteration
 
-    def _maintain(self) -> None:
-        """Commits when that is due, and applies a changed assignment."""
-        if self._membership.version() == self._version and time.monotonic() < self._commit_at:
-            return
-        self._commit_automatically()
-        version = self._membership.version()
-        if version == self._version:
-            return
-        incarnation, assigned = self._membership.assignment()
-        kept = assigned.keys() & self._positions if incarnation == self._incarnation else set()
-        self._version, self._incarnation = version, incarnation
-        self._positions = {k: self._positions[k] if k in kept else assigned[k] for k in assigned}
-        self._processed = {k: offset for k, offset in self._processed.items() if k in kept}
-        self._buffer = deque(it for it in self._buffer if (it[0].topic, it[0].partition) in kept)
-        self._membership.release(self._positions)
 
-    def _fetch(self, wait: float) -> None:
-        keys = list(self._positions)[:_PARTITIONS_PER_REQUEST]
-        self._look_up([key for key in keys if self._positions[key] is None])
-        request = pb.FetchRequest(max_wait_ms=int(wait * 1000))
-        for topic, number in keys:
-            offset = self._positions[topic, number] or 0
-            request.partitions.add(topic=topic, partition=number, offset=offset)
+def _cancellations(task: asyncio.Task[object] | None) -> int:
+    count: int = getattr(task, "cancelling", int)()
+    return count
 
-        def check(response: pb.FetchResponse) -> None:
-            # A partition that fails must not hold up the records of the others.
-            has_records = any(part.records for part in response.partitions)
-            for part in response.partitions:
-                if part.HasField("error"):
-                    error = from_proto(part.error)
-                    if not isinstance(error, OffsetOutOfRangeError) and not (
-                        error.is_retryable and has_records
-                    ):
-                        raise error
 
-        response = self._connection.call(
-            "Log/Fetch",
-            request,
-            pb.FetchResponse,
-            idempotent=True,
-            wait=wait,
-            check=check,
-            metadata=self._metadata,
-        )
-        for part in response.partitions:
-            self._accept(part)
-        # Responses are limited in size, so each partition takes its turn at the front.
-        for key in keys if len(keys) < len(self._positions) else keys[:1]:
-            self._positions[key] = self._positions.pop(key)
-
-    def _accept(self, part: pb.FetchedPartition) -> None:
-        key = (part.topic, part.partition)
-        if not part.HasField("error"):
-            if records := [decode_record(*key, record) for record in part.records]:
-                self._buffer.extend((record, record.offset + 1) for record in records[:-1])
-                # Markers and aborted records can follow the last record.
-                self._buffer.append((records[-1], part.next_offset))
-            elif part.next_offset != self._positions[key]:
-                self._processed[key] = part.next_offset  # Only markers or aborted records.
-            self._positions[key] = part.next_offset
-        elif isinstance(error := from_proto(part.error), OffsetOutOfRangeError):
-            logger.warning("continuing at the %s offset of %r: %s", self._start, key, error)
-            self._positions[key] = None
-
-    def _look_up(self, keys: list[Partition]) -> None:
-        if not keys:
-            return
-        request = pb.ListOffsetsRequest()
-        for topic, number in keys:
-            query = request.queries.add(topic=topic, partition=number)
-            setattr(query, self._start, True)
-
-        def check(response: pb.ListOffsetsResponse) -> None:
-            for result in response.results:
-                if result.HasField("error"):
-                    raise from_proto(result.error)
-
-        response = self._connection.call(
-            "Log/ListOffsets", request, pb.ListOffsetsResponse, idempotent=True, check=check
-        )
-        for key, result in zip(keys, response.results, strict=True):
-            # Committed too, so that the next owner does not start at a later "latest".
-            self._positions[key] = self._processed[key] = result.offset
+def _is_handling_cancellation() -> bool:
+    """Also recognizes one that `asyncio.timeout` or `wait_for` has turned into a timeout."""
+    error = sys.exc_info()[1]
+    causes = (error, error.__cause__, error.__context__) if error else ()
+    return any(isinstance(it, asyncio.CancelledError) for it in causes)

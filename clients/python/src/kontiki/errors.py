@@ -129,6 +129,16 @@ class UnknownOutcomeError(KontikiError):
     _retryable = True
 
 
+class FlushTimeoutError(UnknownOutcomeError):
+    """A flush has timed out. The producer keeps sending, so do not send the records again.
+
+    Attributes:
+        pending: The number of records that are not confirmed yet.
+    """
+
+    pending = 0
+
+
 class InternalError(KontikiError):
     """A node has encountered a bug or corrupt data."""
 

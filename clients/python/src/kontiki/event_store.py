@@ -1,19 +1,19 @@
 """Appends to an event store, reads it, and subscribes to it."""
 
-from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from kontiki import events as codec
-from kontiki._connection import Connection, logger
-from kontiki._process import Owner
-from kontiki._stream import Stream
+from kontiki._blocking import adapted, blocking, iterate, run
+from kontiki._connection import BaseConnection
 from kontiki.conditions import Conflict, Expected, StreamInfo, TagCondition, TagQuery
 from kontiki.conversion import Conversion, metadata_of
-from kontiki.errors import AppendConflictError, InvalidError, UnavailableError, from_proto
+from kontiki.errors import AppendConflictError, InvalidError, from_proto
 from kontiki.events import Appended, Event, EventFilter, NewEvent
 from kontiki.messages import to_ms
+from kontiki.subscription import AsyncEventSubscription
+from kontiki.subscription import EventSubscription as EventSubscription
 from kontiki.v1 import events_pb2 as pb
 
 _PAGE_EVENTS = 1000
@@ -37,16 +37,14 @@ class EventPage:
     removals: int = 0
 
 
-class EventReader:
-    """The result of `EventStore.read`: an iterable of events, which fetches pages as needed.
+class AsyncEventReader:
+    """`EventReader` for asyncio."""
 
-    Attributes:
-        first: The first page.
-    """
+    first: EventPage
 
     def __init__(
         self,
-        connection: Connection,
+        connection: BaseConnection,
         request: pb.ReadEventsRequest,
         limit: int,
         convert: Conversion | None = None,
@@ -55,17 +53,18 @@ class EventReader:
         self._request = request
         self._limit = limit
         self._metadata = metadata_of(convert)
-        self.first = self._fetch(None, limit)
 
-    def __iter__(self) -> Iterator[Event]:
-        return (event for page in self.pages() for event in page.events)
+    async def __aiter__(self) -> AsyncIterator[Event]:
+        async for page in self.pages():
+            for event in page.events:
+                yield event
 
     @property
     def head(self) -> int:
         """The position of the store's last event when the read began, for a `TagCondition`."""
         return self.first.head
 
-    def pages(self) -> Iterator[EventPage]:
+    async def pages(self) -> AsyncIterator[EventPage]:
         """Yields each page, from the first."""
         page, remaining = self.first, self._limit
         while True:
@@ -73,13 +72,13 @@ class EventReader:
             remaining -= len(page.events)
             if page.next is None or remaining <= 0:
                 return
-            page = self._fetch(page.next, remaining)
+            page = await self._fetch(page.next, remaining)
 
-    def _fetch(self, start: int | None, limit: int) -> EventPage:
+    async def _fetch(self, start: int | None, limit: int) -> EventPage:
         request = pb.ReadEventsRequest()
         request.CopyFrom(self._request)
         request.MergeFrom(pb.ReadEventsRequest(start=start, limit=min(limit, _PAGE_EVENTS)))
-        page = self._connection.call(
+        page = await self._connection.call_async(
             "Events/Read", request, pb.ReadEventsResponse, idempotent=True, metadata=self._metadata
         )
         return EventPage(
@@ -91,113 +90,43 @@ class EventReader:
         )
 
 
-class EventSubscription:
-    """Yields each event once and in order, also across node failures, until `close`.
-
-    Create it with `EventStore.subscribe`. One thread reads it; any thread may close it. An outage
-    that outlasts the client's timeout raises an error, after which reading may continue.
+class EventReader:
+    """The result of `EventStore.read`: an iterable of events, which fetches pages as needed.
 
     Attributes:
-        next: The `start` for a later subscription: all earlier events were returned or did not
-            match.
-        missed: Whether it has fallen so far behind that new events were deleted and removed before
-            it reached them. That is also logged.
+        first: The first page.
     """
 
-    def __init__(
-        self,
-        connection: Connection,
-        selection: pb.EventSelection,
-        start: int | None,
-        convert: Conversion | None = None,
-    ) -> None:
-        self._owner = Owner("subscription")
-        self._by_revision = selection.HasField("stream")
-        self._request = pb.SubscribeEventsRequest(selection=selection, start=start)
-        self._stream = Stream(
-            connection,
-            "Events/Subscribe",
-            lambda: self._request,
-            pb.SubscribeEventsResponse,
-            metadata=metadata_of(convert),
-        )
-        self._responses = iter(self._stream)
-        self._received: deque[Event] = deque()
-        self._is_closed = False
-        self.missed = False
-        # Without a `start`, the first response determines which events are new.
-        self._receive()
-        self.next = self._cursor()
-
-    def __enter__(self) -> "EventSubscription":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __init__(self, reading: Awaitable[AsyncEventReader]) -> None:
+        self._core = run(reading)
+        self.first = self._core.first
 
     def __iter__(self) -> Iterator[Event]:
-        while not self._is_closed:
-            yield from self.poll(1)
+        return (event for page in self.pages() for event in page.events)
 
-    def poll(self, max_events: int = _PAGE_EVENTS) -> list[Event]:
-        """Waits for events. Returns none if only `next` advances, and after 10 s or `close`."""
-        self._owner.check()
-        if not self._received:
-            self._receive()
-        if self._is_closed:
-            return []
-        events = [self._received.popleft() for _ in range(min(max_events, len(self._received)))]
-        self.next = self._cursor()
-        return events
+    @property
+    def head(self) -> int:
+        """The position of the store's last event when the read began, for a `TagCondition`."""
+        return self.first.head
 
-    def close(self) -> None:
-        """Ends the subscription."""
-        self._is_closed = True
-        if self._owner.is_current:
-            self._stream.close()
-
-    def _receive(self) -> None:
-        try:
-            response = next(self._responses, None)
-            if response is None and not self._is_closed:
-                raise UnavailableError("the node has ended the subscription")
-        except BaseException:
-            self._responses = iter(self._stream)
-            raise
-        if response is not None:
-            self._received.extend(map(codec.decode_event, response.events))
-            self._request.start = response.next
-            if response.HasField("live_from"):
-                self._request.live_from = response.live_from
-            if response.missed:
-                self.missed = True
-                store = self._request.selection.store
-                logger.warning("a subscription to %r has missed events that were deleted", store)
-
-    def _cursor(self) -> int:
-        if not self._received:
-            return self._request.start
-        return self._received[0].revision if self._by_revision else self._received[0].position
+    pages = adapted(AsyncEventReader.pages, iterate)
 
 
-class EventStore:
-    """An event store, from `Client.events`. Thread-safe.
+class AsyncEventStore:
+    """`EventStore` for asyncio."""
 
-    A cursor is a revision if a `stream` is given, and otherwise a position in the store.
-    """
-
-    def __init__(self, connection: Connection, name: str) -> None:
+    def __init__(self, connection: BaseConnection, name: str) -> None:
         self._connection = connection
         self.name = name or codec.DEFAULT_STORE
 
-    def create(self) -> None:
+    async def create(self) -> None:
         """Creates the store, unless it exists. The default store is created on first use."""
         request = pb.CreateStoreRequest(store=self.name)
-        self._connection.call(
+        await self._connection.call_async(
             "Events/CreateStore", request, pb.CreateStoreResponse, idempotent=True
         )
 
-    def append(
+    async def append(
         self,
         events: NewEvent | Iterable[NewEvent],
         *,
@@ -231,7 +160,7 @@ class EventStore:
 
         # Only a batch reports conflicts as fields.
         append = codec.encode_append(self.name, events, expect, unless)
-        response = self._connection.call(
+        response = await self._connection.call_async(
             "Events/AppendBatch",
             pb.AppendBatchRequest(appends=[append]),
             pb.AppendBatchResponse,
@@ -240,7 +169,7 @@ class EventStore:
         )
         return codec.decode_appended(response.results[0].appended)
 
-    def read(
+    async def read(
         self,
         stream: str | None = None,
         *,
@@ -254,7 +183,7 @@ class EventStore:
         limit: int | None = None,
         convert: Conversion | None = None,
         complete: bool = False,
-    ) -> EventReader:
+    ) -> AsyncEventReader:
         """Reads a stream, the events with some tags, or else the whole store.
 
         The read includes every append that was acknowledged before it.
@@ -279,7 +208,10 @@ class EventStore:
             since_ms=None if since is None else codec.to_epoch_ms(since + round_up),
             as_of_ms=None if as_of is None else codec.to_epoch_ms(as_of),
         )
-        return EventReader(self._connection, request, limit or 2**64, convert)
+        limit = limit or 2**64
+        reader = AsyncEventReader(self._connection, request, limit, convert)
+        reader.first = await reader._fetch(None, limit)
+        return reader
 
     def subscribe(
         self,
@@ -290,27 +222,31 @@ class EventStore:
         start: int | None = 0,
         convert: Conversion | None = None,
         complete: bool = False,
-    ) -> EventSubscription:
+        retry_forever: bool = False,
+    ) -> AsyncEventSubscription:
         """Subscribes to the events from the cursor `start` on; with None, only to new ones.
 
         It gets each new event, even one that is deleted right away. `complete` is as in `read`.
+        With `retry_forever`, an open subscription logs an outage of any length and continues.
         """
         selection = self._selection(stream, tags, filter, complete)
-        return EventSubscription(self._connection, selection, start, convert)
+        return AsyncEventSubscription(self._connection, selection, start, convert, retry_forever)
 
-    def head(self) -> int:
+    async def head(self) -> int:
         """Returns the position of the last event, or 0."""
-        return self.read(filter=EventFilter(include_system=True), backward=True, limit=1).head
+        return (
+            await self.read(filter=EventFilter(include_system=True), backward=True, limit=1)
+        ).head
 
-    def describe_stream(self, stream: str) -> StreamInfo:
+    async def describe_stream(self, stream: str) -> StreamInfo:
         """Returns the state and limits of a stream, which need not exist."""
         request = pb.DescribeStreamRequest(store=self.name, stream=stream)
-        response = self._connection.call(
+        response = await self._connection.call_async(
             "Events/DescribeStream", request, pb.DescribeStreamResponse, idempotent=True
         )
         return codec.decode_stream(response.stream)
 
-    def alter_stream(
+    async def alter_stream(
         self,
         stream: str,
         *,
@@ -332,11 +268,11 @@ class EventStore:
             age_ms_max=None if age_max is None else to_ms(age_max),
             truncate_before=truncate_before,
         )
-        self._connection.call(
+        await self._connection.call_async(
             "Events/AlterStream", request, pb.AlterStreamResponse, idempotent=True
         )
 
-    def delete_stream(
+    async def delete_stream(
         self, stream: str, *, expect: Expected = "any", tombstone: bool = False
     ) -> int:
         """Deletes a stream's events, and returns the position of the event that records it.
@@ -347,8 +283,10 @@ class EventStore:
         request = pb.DeleteStreamRequest(
             store=self.name, condition=codec.encode_condition(stream, expect), tombstone=tombstone
         )
-        return self._connection.call(
-            "Events/DeleteStream", request, pb.DeleteStreamResponse, idempotent=False
+        return (
+            await self._connection.call_async(
+                "Events/DeleteStream", request, pb.DeleteStreamResponse, idempotent=False
+            )
         ).position
 
     def _selection(
@@ -365,3 +303,23 @@ class EventStore:
             selection.tags.SetInParent()
             selection.tags.MergeFrom(codec.encode_query(tags))
         return selection
+
+
+class EventStore:
+    """An event store, from `Client.events`. Thread-safe.
+
+    A cursor is a revision if a `stream` is given, and otherwise a position in the store.
+    """
+
+    def __init__(self, connection: BaseConnection, name: str) -> None:
+        self._core = AsyncEventStore(connection, name)
+        self.name = self._core.name
+
+    create = blocking(AsyncEventStore.create)
+    append = blocking(AsyncEventStore.append)
+    head = blocking(AsyncEventStore.head)
+    describe_stream = blocking(AsyncEventStore.describe_stream)
+    alter_stream = blocking(AsyncEventStore.alter_stream)
+    delete_stream = blocking(AsyncEventStore.delete_stream)
+    read = adapted(AsyncEventStore.read, EventReader)
+    subscribe = adapted(AsyncEventStore.subscribe, EventSubscription)

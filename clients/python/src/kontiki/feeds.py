@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 from typing import Literal
 
-from kontiki._connection import Connection
+from kontiki._blocking import blocking
+from kontiki._connection import BaseConnection
 from kontiki.errors import InvalidError, NotFoundError
 from kontiki.events import EventFilter, encode_filter
 from kontiki.v1 import feeds_pb2 as pb
@@ -30,13 +31,13 @@ class FeedInfo:
     partitions: tuple[FeedPartition, ...]
 
 
-class FeedCalls:
-    """The part of `Client` that manages feeds."""
+class AsyncFeedCalls:
+    """`FeedCalls` for asyncio."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: BaseConnection) -> None:
         self._connection = connection
 
-    def create_feed(
+    async def create_feed(
         self,
         name: str,
         pattern: str,
@@ -73,14 +74,14 @@ class FeedCalls:
             start_offset=start if isinstance(start, int) else None,
             events=encode_filter(events),
         )
-        self._connection.call(
+        await self._connection.call_async(
             "Feeds/CreateFeed", request, pb.CreateFeedResponse, idempotent=exist_ok
         )
 
-    def describe_feed(self, name: str) -> FeedInfo:
+    async def describe_feed(self, name: str) -> FeedInfo:
         """Returns a feed's definition and progress."""
         request = pb.DescribeFeedRequest(subscription=name)
-        feed = self._connection.call(
+        feed = await self._connection.call_async(
             "Feeds/DescribeFeed", request, pb.DescribeFeedResponse, idempotent=True
         )
         partitions = tuple(
@@ -89,7 +90,7 @@ class FeedCalls:
         )
         return FeedInfo(feed.pattern, feed.queue, partitions)
 
-    def skip_feed_record(self, name: str, topic: str, partition: int, offset: int) -> None:
+    async def skip_feed_record(self, name: str, topic: str, partition: int, offset: int) -> None:
         """Omits the invalid or oversized record at which a feed is paused. It stays in its topic.
 
         `describe_feed` has the arguments, in the partition whose `error` names the record.
@@ -101,14 +102,14 @@ class FeedCalls:
             subscription=name, topic=topic, partition=partition, offset=offset
         )
         # A retry after a lost response would report a conflict although the record is skipped.
-        self._connection.call(
+        await self._connection.call_async(
             "Feeds/SkipFeedRecord", request, pb.SkipFeedRecordResponse, idempotent=False
         )
 
-    def delete_feed(self, name: str, *, missing_ok: bool = False) -> None:
+    async def delete_feed(self, name: str, *, missing_ok: bool = False) -> None:
         """Deletes a feed. Its queue and the messages in it remain."""
         try:
-            self._connection.call(
+            await self._connection.call_async(
                 "PubSub/DeleteSubscription",
                 pubsub_pb2.DeleteSubscriptionRequest(subscription=name),
                 pubsub_pb2.DeleteSubscriptionResponse,
@@ -117,3 +118,12 @@ class FeedCalls:
         except NotFoundError:
             if not missing_ok:
                 raise
+
+
+class FeedCalls:
+    """The part of `Client` that manages feeds."""
+
+    create_feed = blocking(AsyncFeedCalls.create_feed)
+    describe_feed = blocking(AsyncFeedCalls.describe_feed)
+    skip_feed_record = blocking(AsyncFeedCalls.skip_feed_record)
+    delete_feed = blocking(AsyncFeedCalls.delete_feed)

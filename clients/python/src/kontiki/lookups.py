@@ -1,9 +1,10 @@
 """Reads a compacted topic by key."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass
 
-from kontiki._connection import Connection
+from kontiki._blocking import adapted, blocking, iterate
+from kontiki._connection import BaseConnection
 from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import InvalidError
 from kontiki.messages import Data, Record, decode_record, to_bytes, to_ms
@@ -25,23 +26,23 @@ class After:
     timeout: float = 5.0
 
 
-class Lookups:
-    """The newest record of each key in a topic with `lookups=true`, from `Client.lookups`."""
+class AsyncLookups:
+    """`Lookups` for asyncio."""
 
     def __init__(
-        self, connection: Connection, topic: str, convert: Conversion | None = None
+        self, connection: BaseConnection, topic: str, convert: Conversion | None = None
     ) -> None:
         self._connection = connection
         self._metadata = metadata_of(convert)
         self.topic = topic
 
-    def get(
+    async def get(
         self, key: Data, *, partition: int | None = None, after: After | None = None
     ) -> Record | None:
         """Returns the record of a key, or None if there is none or it is a tombstone."""
-        return self.get_many([key], partition=partition, after=after)[0]
+        return (await self.get_many([key], partition=partition, after=after))[0]
 
-    def get_many(
+    async def get_many(
         self, keys: Iterable[Data], *, partition: int | None = None, after: After | None = None
     ) -> list[Record | None]:
         """Returns the result of `get` for each key."""
@@ -54,7 +55,7 @@ class Lookups:
             request = pb.GetRecordsRequest(
                 topic=self.topic, keys=page, partition=partition, after=_encode(after)
             )
-            response = self._connection.call(
+            response = await self._connection.call_async(
                 "Lookups/Get",
                 request,
                 pb.GetRecordsResponse,
@@ -65,7 +66,7 @@ class Lookups:
             found += (self._decode(r) if r.HasField("record") else None for r in response.records)
         return found
 
-    def list(
+    async def list(
         self,
         prefix: Data = b"",
         *,
@@ -73,7 +74,7 @@ class Lookups:
         end: Data = b"",
         limit: int | None = None,
         after: After | None = None,
-    ) -> Iterator[Record]:
+    ) -> AsyncIterator[Record]:
         """Yields the record of each key with `prefix`, in byte order, from `start` to before `end`.
 
         Pages are fetched as needed, so later records may reflect later writes.
@@ -90,7 +91,7 @@ class Lookups:
         remaining = limit or 2**64
         while remaining > 0:
             request.limit = min(remaining, _RECORDS_PER_CALL)
-            page = self._connection.call(
+            page = await self._connection.call_async(
                 "Lookups/List",
                 request,
                 pb.ListRecordsResponse,
@@ -98,7 +99,8 @@ class Lookups:
                 wait=_wait(after),
                 metadata=self._metadata,
             )
-            yield from map(self._decode, page.records)
+            for found in page.records:
+                yield self._decode(found)
             if not page.next_page_token:
                 return
             remaining -= len(page.records)
@@ -106,6 +108,20 @@ class Lookups:
 
     def _decode(self, found: pb.KeyedRecord) -> Record:
         return decode_record(self.topic, found.partition, found.record)
+
+
+class Lookups:
+    """The newest record of each key in a topic with `lookups=true`, from `Client.lookups`."""
+
+    def __init__(
+        self, connection: BaseConnection, topic: str, convert: Conversion | None = None
+    ) -> None:
+        self._core = AsyncLookups(connection, topic, convert)
+        self.topic = topic
+
+    get = blocking(AsyncLookups.get)
+    get_many = blocking(AsyncLookups.get_many)
+    list = adapted(AsyncLookups.list, iterate)
 
 
 def _encode(after: After | None) -> pb.AfterPosition | None:

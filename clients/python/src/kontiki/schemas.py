@@ -10,7 +10,8 @@ from typing import Literal
 
 from google.protobuf.message import Message as Request
 
-from kontiki._connection import Connection, R
+from kontiki._blocking import blocking
+from kontiki._connection import BaseConnection, R
 from kontiki.errors import InvalidError, NotFoundError
 from kontiki.v1 import schemas_pb2 as pb
 
@@ -135,16 +136,13 @@ class SchemaConfig:
     mode: str
 
 
-class SchemaRegistry:
-    """The cluster's schema registry, from `Client.schemas`. Thread-safe.
+class AsyncSchemaRegistry:
+    """`SchemaRegistry` for asyncio."""
 
-    With `deleted=True`, a read also finds soft-deleted versions.
-    """
-
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: BaseConnection) -> None:
         self._connection = connection
 
-    def register(
+    async def register(
         self,
         subject: str,
         schema: Schema,
@@ -172,10 +170,10 @@ class SchemaRegistry:
             id=0 if id is None else _number("id", id),
             version=0 if version is None else _number("version", version),
         )
-        response = self._call("RegisterSchema", request, pb.RegisterSchemaResponse)
+        response = await self._call("RegisterSchema", request, pb.RegisterSchemaResponse)
         return _decode_version(response.version)
 
-    def check(self, subject: str, schema: Schema, *, version: int | None = None) -> list[str]:
+    async def check(self, subject: str, schema: Schema, *, version: int | None = None) -> list[str]:
         """Returns the reasons why `register` would refuse a schema as incompatible, if any.
 
         Args:
@@ -185,55 +183,59 @@ class SchemaRegistry:
         request = pb.CheckSchemaRequest(
             subject=subject, schema=_encode_schema(schema), version=number
         )
-        return list(self._call("CheckSchema", request, pb.CheckSchemaResponse).incompatibilities)
+        return list(
+            (await self._call("CheckSchema", request, pb.CheckSchemaResponse)).incompatibilities
+        )
 
-    def lookup(
+    async def lookup(
         self, subject: str, schema: Schema, *, normalize: bool = False, deleted: bool = False
     ) -> SchemaVersion:
         """Returns the version of a subject that has a schema, or raises `NotFoundError`."""
         request = pb.LookupSchemaRequest(
             subject=subject, schema=_encode_schema(schema), normalize=normalize, deleted=deleted
         )
-        return _decode_version(self._call("LookupSchema", request, pb.LookupSchemaResponse).version)
+        return _decode_version(
+            (await self._call("LookupSchema", request, pb.LookupSchemaResponse)).version
+        )
 
-    def get(
+    async def get(
         self, subject: str, version: Version = "latest", *, deleted: bool = False
     ) -> RegisteredSchema:
         """Returns one version of a subject."""
         request = pb.GetSchemaVersionRequest(
             subject=subject, version=_selector(version), deleted=deleted
         )
-        found = self._call("GetSchemaVersion", request, pb.GetSchemaVersionResponse)
+        found = await self._call("GetSchemaVersion", request, pb.GetSchemaVersionResponse)
         v, schema = found.version, _decode_schema(found.schema)
         return RegisteredSchema(
             v.subject, v.version, v.id, v.label, v.deleted, schema, tuple(found.referenced_by)
         )
 
-    def get_by_id(self, id: int) -> SchemaInfo:
+    async def get_by_id(self, id: int) -> SchemaInfo:
         """Returns the schema with an id."""
         request = pb.GetSchemaRequest(id=_number("id", id))
-        found = self._call("GetSchema", request, pb.GetSchemaResponse)
+        found = await self._call("GetSchema", request, pb.GetSchemaResponse)
         return SchemaInfo(_decode_schema(found.schema), tuple(map(_decode_version, found.versions)))
 
-    def list_subjects(self, prefix: str = "", *, deleted: bool = False) -> list[str]:
+    async def list_subjects(self, prefix: str = "", *, deleted: bool = False) -> list[str]:
         """Returns the subjects whose names start with `prefix`, in order."""
         request = pb.ListSubjectsRequest(prefix=prefix, deleted=deleted)
         subjects: list[str] = []
         while True:
-            page = self._call("ListSubjects", request, pb.ListSubjectsResponse)
+            page = await self._call("ListSubjects", request, pb.ListSubjectsResponse)
             subjects += page.subjects
             if not (page.more and page.subjects):
                 return subjects
             request.after = subjects[-1]
 
-    def describe(self, subject: str, *, deleted: bool = False) -> SubjectInfo:
+    async def describe(self, subject: str, *, deleted: bool = False) -> SubjectInfo:
         """Returns a subject's versions and converters."""
         request = pb.DescribeSubjectRequest(subject=subject, deleted=deleted)
-        found = self._call("DescribeSubject", request, pb.DescribeSubjectResponse)
+        found = await self._call("DescribeSubject", request, pb.DescribeSubjectResponse)
         converters = (Converter(c.from_version, c.to_version, c.patch) for c in found.converters)
         return SubjectInfo(tuple(map(_decode_version, found.versions)), tuple(converters))
 
-    def delete(
+    async def delete(
         self, subject: str, version: Version | None = None, *, permanent: bool = False
     ) -> list[int]:
         """Soft-deletes one version or all, and returns their numbers. They stay readable by id.
@@ -246,16 +248,18 @@ class SchemaRegistry:
             version=None if version is None else _selector(version),
             permanent=permanent,
         )
-        response = self._call("DeleteSchemas", request, pb.DeleteSchemasResponse, idempotent=False)
+        response = await self._call(
+            "DeleteSchemas", request, pb.DeleteSchemasResponse, idempotent=False
+        )
         return list(response.versions)
 
-    def config(self, subject: str = "") -> SchemaConfig:
+    async def config(self, subject: str = "") -> SchemaConfig:
         """Returns the settings of a subject, or else those of the registry."""
         request = pb.GetSchemaConfigRequest(subject=subject)
-        config = self._call("GetSchemaConfig", request, pb.SchemaConfig)
+        config = await self._call("GetSchemaConfig", request, pb.SchemaConfig)
         return SchemaConfig(config.compatibility, config.mode)
 
-    def alter_config(
+    async def alter_config(
         self,
         subject: str = "",
         *,
@@ -273,10 +277,10 @@ class SchemaRegistry:
         request = pb.AlterSchemaConfigRequest(
             subject=subject, compatibility=compatibility, mode=mode, force=force
         )
-        config = self._call("AlterSchemaConfig", request, pb.SchemaConfig)
+        config = await self._call("AlterSchemaConfig", request, pb.SchemaConfig)
         return SchemaConfig(config.compatibility, config.mode)
 
-    def set_converter(
+    async def set_converter(
         self,
         subject: str,
         from_version: str,
@@ -287,9 +291,9 @@ class SchemaRegistry:
         text = patch if isinstance(patch, str) else json.dumps(patch)
         converter = pb.Converter(from_version=from_version, to_version=to_version, patch=text)
         request = pb.SetConverterRequest(subject=subject, converter=converter)
-        self._call("SetConverter", request, pb.SetConverterResponse)
+        await self._call("SetConverter", request, pb.SetConverterResponse)
 
-    def delete_converter(
+    async def delete_converter(
         self, subject: str, from_version: str, to_version: str, *, missing_ok: bool = False
     ) -> None:
         """Deletes the converter between two labels."""
@@ -297,17 +301,42 @@ class SchemaRegistry:
             subject=subject, from_version=from_version, to_version=to_version
         )
         try:
-            self._call(
+            await self._call(
                 "DeleteConverter", request, pb.DeleteConverterResponse, idempotent=missing_ok
             )
         except NotFoundError:
             if not missing_ok:
                 raise
 
-    def _call(
+    async def _call(
         self, method: str, request: Request, response: type[R], *, idempotent: bool = True
     ) -> R:
-        return self._connection.call(f"Schemas/{method}", request, response, idempotent=idempotent)
+        return await self._connection.call_async(
+            f"Schemas/{method}", request, response, idempotent=idempotent
+        )
+
+
+class SchemaRegistry:
+    """The cluster's schema registry, from `Client.schemas`. Thread-safe.
+
+    With `deleted=True`, a read also finds soft-deleted versions.
+    """
+
+    def __init__(self, connection: BaseConnection) -> None:
+        self._core = AsyncSchemaRegistry(connection)
+
+    register = blocking(AsyncSchemaRegistry.register)
+    check = blocking(AsyncSchemaRegistry.check)
+    lookup = blocking(AsyncSchemaRegistry.lookup)
+    get = blocking(AsyncSchemaRegistry.get)
+    get_by_id = blocking(AsyncSchemaRegistry.get_by_id)
+    list_subjects = blocking(AsyncSchemaRegistry.list_subjects)
+    describe = blocking(AsyncSchemaRegistry.describe)
+    delete = blocking(AsyncSchemaRegistry.delete)
+    config = blocking(AsyncSchemaRegistry.config)
+    alter_config = blocking(AsyncSchemaRegistry.alter_config)
+    set_converter = blocking(AsyncSchemaRegistry.set_converter)
+    delete_converter = blocking(AsyncSchemaRegistry.delete_converter)
 
 
 def _number(name: str, value: int) -> int:

@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 from datetime import datetime
 
-from kontiki._connection import Connection
+from kontiki._blocking import blocking
+from kontiki._connection import BaseConnection
 from kontiki.events import from_epoch_ms
 from kontiki.messages import RecordPosition
 from kontiki.v1 import tracking_pb2 as pb
@@ -115,13 +116,13 @@ class ProcessingInfo:
     average_processing_time: float
 
 
-class TrackingCalls:
-    """The part of `Client` that reports on messages."""
+class AsyncTrackingCalls:
+    """`TrackingCalls` for asyncio."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: BaseConnection) -> None:
         self._connection = connection
 
-    def where(
+    async def where(
         self, id: str | RecordPosition, *, topic: str = "", stream: str = ""
     ) -> TrackingReport:
         """Finds a message, record or event, and follows it to other queues. It may find nothing.
@@ -137,21 +138,28 @@ class TrackingCalls:
         if isinstance(id, RecordPosition):
             id = f"{id.topic}/{id.partition}/{id.offset}"
         request = pb.FindMessageRequest(id=id, topic=topic, stream=stream)
-        found = self._connection.call(
+        found = await self._connection.call_async(
             "Tracking/FindMessage", request, pb.FindMessageResponse, idempotent=True
         )
         messages, records = map(_decode_message, found.messages), map(_decode_record, found.records)
         return TrackingReport(tuple(messages), tuple(records), tuple(found.warnings))
 
-    def describe_processing(self, queue: str) -> ProcessingInfo:
+    async def describe_processing(self, queue: str) -> ProcessingInfo:
         """Returns how many of a queue's messages were sent, processed and failed, and how fast."""
         request = pb.DescribeProcessingRequest(queue=queue)
-        p = self._connection.call(
+        p = await self._connection.call_async(
             "Tracking/DescribeProcessing", request, pb.DescribeProcessingResponse, idempotent=True
         )
         return ProcessingInfo(
             p.sent, p.processed, p.failed, p.success_rate, p.average_processing_ms / 1000
         )
+
+
+class TrackingCalls:
+    """The part of `Client` that reports on messages."""
+
+    where = blocking(AsyncTrackingCalls.where)
+    describe_processing = blocking(AsyncTrackingCalls.describe_processing)
 
 
 def _decode_step(step: pb.MessageStep) -> MessageStep:

@@ -1,12 +1,15 @@
 """Units of work: writes that take effect together or not at all."""
 
 import random
+from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Literal
+from typing import Literal, TypeVar
 
 from kontiki import messages
-from kontiki._connection import Connection
+from kontiki._blocking import run
+from kontiki._connection import BaseConnection
 from kontiki._partitioner import partition_for_key
 from kontiki.conditions import Expected, TagCondition
 from kontiki.errors import InvalidError
@@ -14,6 +17,8 @@ from kontiki.events import Appended, NewEvent, decode_appended, encode_append
 from kontiki.messages import Action, Data, Headers, Message, OutgoingMessage, RecordPosition
 from kontiki.v1 import exchange_pb2, groups_pb2, log_pb2, queue_pb2
 from kontiki.v1 import transactions_pb2 as pb
+
+U = TypeVar("U", bound="_BaseUnit")
 
 _ITEMS_PER_WRITE = 1000
 _BATCH_BYTES = 256 << 10
@@ -57,10 +62,10 @@ class Prepared:
     result: bytes
 
 
-class Unit:
-    """A builder of a unit of work, from `Client.unit`. Use it from one thread at a time."""
+class _BaseUnit(ABC):
+    """Builds and sends the request of a unit of work."""
 
-    def __init__(self, connection: Connection, timeout: float = 10.0) -> None:
+    def __init__(self, connection: BaseConnection, timeout: float = 10.0) -> None:
         self._connection = connection
         self._timeout = timeout
         self._unit = pb.Unit(timeout_ms=messages.to_ms(timeout))
@@ -85,7 +90,7 @@ class Unit:
         return len(self._unit.writes) - 1
 
     def produce(
-        self,
+        self: U,
         topic: str,
         value: Data | None,
         *,
@@ -93,24 +98,13 @@ class Unit:
         headers: Headers = (),
         partition: int | None = None,
         timestamp_ms: int = 0,
-    ) -> "Unit":
+    ) -> U:
         """Appends a record to a topic. Its key selects the same partition as in a `Producer`."""
         record = messages.encode_record(value, key, headers, timestamp_ms)
-        if partition is None:
-            # One count for each topic, so that equal keys share a partition even if it grows.
-            if topic not in self._partitions:
-                self._partitions[topic] = self._connection.partition_count(topic)
-            count = self._partitions[topic]
-            partition = (
-                self._keyless % count if key is None else partition_for_key(record.key, count)
-            )
-        empty = pb.UnitWrite(produce=log_pb2.PartitionRecords(topic=topic, partition=partition))
-        slot = self._slot(("produce", topic, partition), empty, record.ByteSize())
-        self._unit.writes[slot[0]].produce.records.records.append(record)
-        self._records.append(slot)
+        self._produce(topic, partition, record)
         return self
 
-    def send(self, queue: str, message: Data | OutgoingMessage) -> "Unit":
+    def send(self: U, queue: str, message: Data | OutgoingMessage) -> U:
         """Sends a message to a queue. Its delay and time to live start at the commit."""
         encoded = messages.encode_message(message)
         empty = pb.UnitWrite(send=pb.UnitWrite.Send(queue=queue))
@@ -120,13 +114,13 @@ class Unit:
         return self
 
     def publish(
-        self,
+        self: U,
         exchange: str,
         routing_key: str,
         message: Data | OutgoingMessage,
         *,
         mandatory: bool = False,
-    ) -> "Unit":
+    ) -> U:
         """Publishes a message to an exchange. An unroutable `mandatory` one fails the unit."""
         publication = exchange_pb2.Publication(
             routing_key=routing_key, mandatory=mandatory, message=messages.encode_message(message)
@@ -136,13 +130,13 @@ class Unit:
         return self
 
     def append(
-        self,
+        self: U,
         events: NewEvent | Iterable[NewEvent],
         *,
         store: str = "",
         expect: Mapping[str, Expected] | None = None,
         unless: TagCondition | None = None,
-    ) -> "Unit":
+    ) -> U:
         """Appends events, like `EventStore.append`. If they are stored, the unit is a duplicate.
 
         A unit can have one append, and cannot be prepared then.
@@ -151,14 +145,14 @@ class Unit:
         self._has_events = True
         return self
 
-    def acknowledge(self, message: Message) -> "Unit":
+    def acknowledge(self: U, message: Message) -> U:
         """Acknowledges a message. The unit fails with `LeaseEndedError` if its lease has ended."""
         action = queue_pb2.Settlement.Acknowledged()
         return self._settle(message, "acknowledge", queue_pb2.Settlement(acknowledge=action))
 
     def release(
-        self, message: Message, *, delay: float | None = None, error: str | None = None
-    ) -> "Unit":
+        self: U, message: Message, *, delay: float | None = None, error: str | None = None
+    ) -> U:
         """Releases a message for redelivery. With an `error`, the delivery counts as failed."""
         action = queue_pb2.Settlement.Released(
             delay_ms=None if delay is None else messages.to_ms(delay),
@@ -167,13 +161,13 @@ class Unit:
         )
         return self._settle(message, "release", queue_pb2.Settlement(release=action))
 
-    def reject(self, message: Message, error: str = "") -> "Unit":
+    def reject(self: U, message: Message, error: str = "") -> U:
         """Moves a message to the dead-letter queue, or drops it if there is none."""
         action = queue_pb2.Settlement.Rejected(error=messages.error_text(error))
         return self._settle(message, "reject", queue_pb2.Settlement(reject=action))
 
     def commit_offset(
-        self,
+        self: U,
         group: str,
         topic: str,
         partition: int,
@@ -181,7 +175,7 @@ class Unit:
         *,
         expected: int | None | Literal["any"],
         metadata: str = "",
-    ) -> "Unit":
+    ) -> U:
         """Commits the offset of the next record to consume, for a group without members.
 
         The unit fails with `OffsetChangedError` unless the committed offset is `expected`; None
@@ -201,8 +195,8 @@ class Unit:
         return self
 
     def key(
-        self, name: str, *, fingerprint: bytes = b"", result: Data = b"", retention: float = 0
-    ) -> "Unit":
+        self: U, name: str, *, fingerprint: bytes = b"", result: Data = b"", retention: float = 0
+    ) -> U:
         """Sets the idempotency key: a later unit with the same key writes nothing.
 
         Args:
@@ -219,13 +213,8 @@ class Unit:
         self._unit.key.CopyFrom(key)
         return self
 
-    def commit(self) -> Outcome:
-        """Commits the unit, and returns when all its writes are visible.
-
-        An attempt with an unknown outcome is retried only if the unit has a key or events. After
-        an error without `outcome_unknown`, no write is or will be visible.
-        """
-        response = self._connection.call(
+    async def _commit(self) -> Outcome:
+        response = await self._connection.call_async(
             "Transactions/Commit",
             pb.CommitUnitRequest(unit=self._unit),
             pb.CommitUnitResponse,
@@ -243,15 +232,10 @@ class Unit:
             ids = tuple(results[i].sent.results[at].message_id for i, at in self._sent)
         return Outcome(response.transaction_id, False, self._unit.key.result, records, ids, results)
 
-    def prepare(self) -> Prepared:
-        """Stores the unit without making it visible: the first phase of a two-phase commit.
-
-        The unit must have a key, and never expires. An unknown outcome is not retried: find the
-        attempt with `Client.describe_key` or `Client.list_transactions`.
-        """
+    async def _prepare(self) -> Prepared:
         if not self._unit.HasField("key"):
             raise InvalidError("a prepared unit needs an idempotency key: set one")
-        response = self._connection.call(
+        response = await self._connection.call_async(
             "Transactions/Prepare",
             pb.PrepareUnitRequest(unit=self._unit),
             pb.PrepareUnitResponse,
@@ -263,6 +247,21 @@ class Unit:
         self._mark_settled()
         return Prepared(response.transaction_id, False, self._unit.key.result)
 
+    @abstractmethod
+    def _produce(self, topic: str, partition: int | None, record: log_pb2.Record) -> None: ...
+
+    async def _add_record(self, topic: str, partition: int | None, record: log_pb2.Record) -> None:
+        if partition is None:
+            # One count for each topic, so that equal keys share a partition even if it grows.
+            if topic not in self._partitions:
+                self._partitions[topic] = await self._connection.partition_count_async(topic)
+            count, has_key = self._partitions[topic], record.HasField("key")
+            partition = partition_for_key(record.key, count) if has_key else self._keyless % count
+        empty = pb.UnitWrite(produce=log_pb2.PartitionRecords(topic=topic, partition=partition))
+        slot = self._slot(("produce", topic, partition), empty, record.ByteSize())
+        self._unit.writes[slot[0]].produce.records.records.append(record)
+        self._records.append(slot)
+
     def _slot(self, target: tuple[object, ...], empty: pb.UnitWrite, size: int) -> tuple[int, int]:
         """Returns the write that takes the next item for `target`, and the item's index in it."""
         index, items, used = self._open.get(target, (-1, 0, 0))
@@ -272,7 +271,7 @@ class Unit:
         self._open[target] = (index, items + 1, used + size)
         return index, items
 
-    def _settle(self, message: Message, action: Action, settlement: queue_pb2.Settlement) -> "Unit":
+    def _settle(self: U, message: Message, action: Action, settlement: queue_pb2.Settlement) -> U:
         settlement.receipt = message.receipt
         empty = pb.UnitWrite(settle=pb.UnitWrite.Settle(queue=message.queue))
         index, _ = self._slot(("settle", message.queue), empty, 0)
@@ -289,3 +288,59 @@ class Unit:
     ) -> RecordPosition:
         write = self._unit.writes[index].produce
         return RecordPosition(write.topic, write.partition, results[index].base_offset + at)
+
+
+class Unit(_BaseUnit):
+    """A builder of a unit of work, from `Client.unit`. Use it from one thread at a time."""
+
+    def commit(self) -> Outcome:
+        """Commits the unit, and returns when all its writes are visible.
+
+        An attempt with an unknown outcome is retried only if the unit has a key or events. After
+        an error without `outcome_unknown`, no write is or will be visible.
+        """
+        return run(self._commit())
+
+    def prepare(self) -> Prepared:
+        """Stores the unit without making it visible: the first phase of a two-phase commit.
+
+        The unit must have a key, and never expires. An unknown outcome is not retried: find the
+        attempt with `Client.describe_key` or `Client.list_transactions`.
+        """
+        return run(self._prepare())
+
+    def _produce(self, topic: str, partition: int | None, record: log_pb2.Record) -> None:
+        run(self._add_record(topic, partition, record))
+
+
+class AsyncUnit(_BaseUnit):
+    """`Unit` for asyncio. Only `commit` and `prepare` are awaited.
+
+    Choosing a partition may need a call, so produced records become the last writes of the request.
+    """
+
+    def __init__(self, connection: BaseConnection, timeout: float = 10.0) -> None:
+        super().__init__(connection, timeout)
+        self._produced: deque[tuple[str, int | None, log_pb2.Record]] = deque()
+
+    def __len__(self) -> int:
+        """Returns the number of writes. Until the unit is sent, each record counts as one."""
+        return super().__len__() + len(self._produced)
+
+    async def commit(self) -> Outcome:
+        """See `Unit.commit`. If it is cancelled, all writes or none take effect."""
+        await self._add_records()
+        return await self._commit()
+
+    async def prepare(self) -> Prepared:
+        """See `Unit.prepare`."""
+        await self._add_records()
+        return await self._prepare()
+
+    def _produce(self, topic: str, partition: int | None, record: log_pb2.Record) -> None:
+        self._produced.append((topic, partition, record))
+
+    async def _add_records(self) -> None:
+        while self._produced:
+            await self._add_record(*self._produced[0])
+            self._produced.popleft()

@@ -1,0 +1,231 @@
+"""The receiving, lease extension and settlement of both workers."""
+
+import contextlib
+import threading
+import uuid
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from kontiki import _callbacks
+from kontiki._connection import BaseConnection, logger
+from kontiki._queues import AsyncQueueCalls
+from kontiki._runtime import Flag, Work
+from kontiki.admin import AsyncAdminCalls
+from kontiki.conversion import Conversion
+from kontiki.errors import InvalidError, KontikiError, NotFoundError, from_proto
+from kontiki.messages import Message, Reply, to_bytes, to_ms
+from kontiki.v1 import queue_pb2 as pb
+
+# Also the longest time for which an idle worker delays `stop`.
+_RECEIVE_SECONDS = 0.5
+_MESSAGES_PER_CALL = 1000
+
+
+class Reject(Exception):
+    """Raised by a handler to move its message to the dead-letter queue, or else drop it."""
+
+
+class Retry(Exception):
+    """Raised by a handler to fail its delivery, with a `delay` instead of the queue's backoff."""
+
+    def __init__(self, reason: str = "", *, delay: float | None = None) -> None:
+        super().__init__(reason)
+        if delay is not None:
+            to_ms(delay)
+        self.delay = delay
+
+
+class Interrupted(BaseException):
+    """A handler was cancelled with its worker, which is no failure of the message."""
+
+
+class BaseWorker(ABC):
+    """Leases and settles messages. A subclass runs the handlers."""
+
+    def __init__(
+        self,
+        connection: BaseConnection,
+        queue: str,
+        handler: Callable[[Message], object],
+        concurrency: int,
+        lease: float,
+        convert: Conversion | None = None,
+        replies: bool = False,
+    ) -> None:
+        if not 1 <= concurrency <= _MESSAGES_PER_CALL:
+            raise InvalidError(f"concurrency is {concurrency}, expected 1 to {_MESSAGES_PER_CALL}")
+        self._connection = connection
+        self._calls = AsyncQueueCalls(connection)
+        self._queue = queue
+        self._handler = handler
+        self._convert = convert
+        self._concurrency = concurrency
+        self._replies = replies
+        self._lease = to_ms(lease) / 1000
+        self._is_fifo = False
+        self._changed = connection.runtime.condition()
+        self._held: dict[str, Message] = {}
+        self._stopped = threading.Event()
+        self._running = threading.Lock()
+        self._is_aborted = False
+        self._prepare()
+
+    def stop(self) -> None:
+        """Makes `run` return, without waiting. Safe in any thread, handler or signal handler."""
+        self._stopped.set()
+
+    @abstractmethod
+    def _prepare(self) -> None:
+        """Reports the mistakes that can be found when the worker is created."""
+
+    @abstractmethod
+    async def _call_handler(self, message: Message) -> object:
+        """Returns the handler's result once all its work is done."""
+
+    async def _describe(self) -> None:
+        settings = (await AsyncAdminCalls(self._connection).describe_queue(self._queue)).settings
+        self._lease = self._lease or int(settings["lease_ms"]) / 1000
+        self._is_fifo = settings.get("fifo") == "true"
+
+    @contextlib.contextmanager
+    def _extending_leases(self) -> Iterator[None]:
+        if not self._running.acquire(blocking=False):
+            raise InvalidError("a worker runs only once: create another one")
+        finished = Flag(self._connection.runtime)
+        self._connection.runtime.spawn(self._extend(finished), "kontiki-leases")
+        try:
+            yield
+        finally:
+            finished.set()
+
+    def _free(self) -> int:
+        return self._concurrency - len(self._held)
+
+    async def _dispatch(self, start: Callable[[Work[None]], object]) -> None:
+        consumer = f"python-{uuid.uuid4().hex}"
+        while not self._stopped.is_set():
+            with self._changed:
+                if not (free := self._free()):
+                    await self._changed.until(self._free, _RECEIVE_SECONDS)
+                    continue
+            try:
+                received = await self._calls.receive(
+                    self._queue,
+                    max_messages=free,
+                    wait=_RECEIVE_SECONDS,
+                    lease=self._lease,
+                    consumer=consumer,
+                    convert=self._convert,
+                )
+            except KontikiError as error:
+                if not error.is_retryable:
+                    raise
+                logger.warning("failed to receive from queue %r: %s", self._queue, error)
+                await self._connection.runtime.sleep(_RECEIVE_SECONDS)
+                continue
+            sequences: dict[str, list[Message]] = {}
+            with self._changed:
+                for message in received:
+                    self._held[message.receipt] = message
+                    order = message.group if self._is_fifo else message.receipt
+                    sequences.setdefault(order, []).append(message)
+            for sequence in sequences.values():
+                start(self._process(sequence))
+
+    async def _process(self, sequence: list[Message]) -> None:
+        """Processes messages in order. After one that will be redelivered, the rest must wait."""
+        may_start = True
+        for message in sequence:
+            try:
+                if may_start and not self._stopped.is_set():
+                    await self._handle(message)
+                else:
+                    await self._calls.release(message, unattempted=True)
+            except KontikiError as error:
+                logger.warning("failed to settle %s of %r: %s", message.id, self._queue, error)
+            finally:
+                may_start = message.settled in ("acknowledge", "reject")
+                with self._changed:
+                    del self._held[message.receipt]
+                    self._changed.notify_all()
+
+    async def _handle(self, message: Message) -> None:
+        try:
+            await (self._respond if self._replies else self._call_handler)(message)
+        except Interrupted:
+            if not message.settled:
+                # Counted as an attempt, it could be the last one, which drops the message.
+                await self._calls.release(message, unattempted=True)
+        except Reject as reason:
+            if not message.settled:
+                await self._calls.reject(message, str(reason))
+        except BaseException as error:  # Even SystemExit would only end up in an unread future.
+            if self._is_aborted:
+                raise
+            if not isinstance(error, Retry):
+                logger.exception("the handler failed on %s of %r", message.id, self._queue)
+            if not message.settled:
+                delay = error.delay if isinstance(error, Retry) else None
+                error = _original(error)
+                kind = type(error).__name__
+                await self._calls.release(
+                    message, delay=delay, error=f"{kind}: {error}", error_class=kind
+                )
+        else:
+            if not message.settled:
+                # Not `even_if_ended`: a unit whose response was lost may have released it.
+                await self._calls.acknowledge(message)
+
+    async def _respond(self, message: Message) -> None:
+        """Replies with the result or exception of the handler."""
+        reply, failure = Reply(b""), None
+        try:
+            result: Any = await self._call_handler(message)
+            reply = result if isinstance(result, Reply) else Reply(to_bytes(result))
+        except Retry:
+            raise
+        except Exception as error:
+            if not isinstance(error, Reject):
+                logger.exception("the handler failed on %s of %r", message.id, message.queue)
+            failure = _original(error)
+        text = None if failure is None else str(failure) or type(failure).__name__
+        try:
+            await self._calls.reply(message, reply.body, headers=reply.headers, error=text)
+        except (NotFoundError, InvalidError) as error:
+            if isinstance(failure, _callbacks.NotRunError):
+                raise failure from None  # Nobody has learned that the request was not processed.
+            if isinstance(error, InvalidError):
+                raise Reject(str(error)) from None
+            # Otherwise, the caller is no longer waiting.
+        if isinstance(failure, Reject):
+            raise failure
+
+    async def _extend(self, finished: Flag) -> None:
+        while not await finished.wait(self._lease / 3):
+            with self._changed:
+                receipts = [m.receipt for m in self._held.values() if not m.settled]
+            if not receipts:
+                continue
+            request = pb.ExtendRequest(
+                queue=self._queue, receipts=receipts, lease_ms=to_ms(self._lease)
+            )
+            try:
+                await self._connection.call_async(
+                    "Queue/Extend", request, pb.SettleResponse, idempotent=True, check=_check
+                )
+            except KontikiError as error:
+                logger.warning("failed to extend leases of queue %r: %s", self._queue, error)
+
+
+def _original(error: BaseException) -> BaseException:
+    """Python replaces a handler's `StopIteration` when it leaves `_call_handler`."""
+    is_replaced = isinstance(error, RuntimeError) and str(error) == "coroutine raised StopIteration"
+    return error.__cause__ if is_replaced and error.__cause__ else error
+
+
+def _check(response: pb.SettleResponse) -> None:
+    # A lease that has ended is reported when its message is settled.
+    for result in response.results:
+        if result.HasField("error") and (error := from_proto(result.error)).is_retryable:
+            raise error
