@@ -4,6 +4,7 @@ One sender puts the oldest batch of each partition in one request. Records that 
 form the next batches. A partition never has two batches in flight, so a retry cannot reorder them.
 """
 
+import asyncio
 import copy
 import random
 import threading
@@ -42,8 +43,6 @@ _NODE_FAULT_CODES = range(_codes.SHARD_FAILED, _codes.NOT_AUTHENTICATED)
 
 
 class _Future(Protocol):
-    def done(self) -> bool: ...
-
     def set_result(self, result: RecordPosition, /) -> None: ...
 
 
@@ -115,6 +114,17 @@ class BaseProducer(ABC, Generic[F]):
         self, topic: str, partition: int | None, record: pb.Record, future: F
     ) -> None:
         count = await self._connection.partition_count_async(topic)
+        with self._changed:
+            if not await self._changed.until(
+                lambda: self._try_buffer(topic, count, partition, record, future),
+                self._connection.timeout,
+            ):
+                raise ThrottledError(f"the producer's buffer of {self._buffer_bytes} bytes is full")
+
+    def _try_buffer(
+        self, topic: str, count: int, partition: int | None, record: pb.Record, future: F
+    ) -> bool:
+        """Buffers a record for one of `count` partitions, unless the buffer is full."""
         if partition is None:
             has_key = record.HasField("key")
             partition = partition_for_key(record.key, count) if has_key else self._keyless % count
@@ -122,16 +132,15 @@ class BaseProducer(ABC, Generic[F]):
             raise InvalidError(f"partition is {partition}, expected 0 to {count - 1}")
         size = record.ByteSize() + _RECORD_OVERHEAD
         with self._changed:
-            if not self._has_room(size) and not await self._changed.until(
-                lambda: self._has_room(size), self._connection.timeout
-            ):
-                raise ThrottledError(f"the producer's buffer of {self._buffer_bytes} bytes is full")
+            if not self._has_room(size):
+                return False
             if self._is_closed:
                 raise ClosedError("the producer is closed")
             batch = self._open_batch(topic, partition, size)
             batch.entries.append((record, future, size))
             batch.size += size
             self._buffered += size
+        return True
 
     async def _flush(self, timeout: float | None) -> None:
         if timeout is not None and not 0 <= timeout <= threading.TIMEOUT_MAX:
@@ -310,8 +319,10 @@ class BaseProducer(ABC, Generic[F]):
         else:
             partition.sequence = (partition.sequence + len(batch.entries)) % 2**31
             for offset, (_, future, _) in enumerate(batch.entries, outcome):
-                if not future.done():  # An asyncio future can be cancelled.
+                try:
                     future.set_result(RecordPosition(partition.topic, partition.number, offset))
+                except asyncio.InvalidStateError:
+                    pass  # The application has cancelled the future.
         # Removed last, so that `flush` finds the batch until its futures are resolved.
         with self._changed:
             partition.batches.popleft()

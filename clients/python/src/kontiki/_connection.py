@@ -216,11 +216,15 @@ class BaseConnection(ABC):
         """Returns the headers of a call."""
         return (*self._login.metadata(), ("kontiki-isolation", "read_committed"))
 
+    def cached_partition_count(self, topic: str) -> int:
+        """Returns 0 if the number has to be looked up."""
+        cached = self._partitions.get(topic)
+        return cached[1] if cached is not None and time.monotonic() < cached[0] else 0
+
     async def partition_count_async(self, topic: str) -> int:
         """Returns the number of partitions of a topic, which is cached for a minute."""
-        cached = self._partitions.get(topic)
-        if cached is not None and time.monotonic() < cached[0]:
-            return cached[1]
+        if count := self.cached_partition_count(topic):
+            return count
 
         def check(response: log_pb2.MetadataResponse) -> None:
             if response.topics[0].HasField("error"):

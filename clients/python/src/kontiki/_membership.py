@@ -80,6 +80,11 @@ class Membership:
             self._expire()
             return self._version
 
+    def is_at(self, version: int) -> bool:
+        """Whether `version` would return this number. It takes no lock, and raises nothing."""
+        is_alive = self._error is None and time.monotonic() - self._heard_at <= self._session
+        return is_alive and self._version == version
+
     async def wait(self, version: int, timeout: float) -> None:
         with self._changed:
             await self._changed.until(lambda: self._version != version or self._error, timeout)
@@ -236,6 +241,9 @@ class FixedAssignment:
 
     def version(self) -> int:
         return 1
+
+    def is_at(self, version: int) -> bool:
+        return version == 1
 
     async def wait(self, version: int, timeout: float) -> None:
         await self._connection.runtime.sleep(timeout)

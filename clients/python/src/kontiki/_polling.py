@@ -183,7 +183,8 @@ class BaseConsumer(ABC):
             offsets.update({(topic, number): offset for number, offset in found.items()})
         return offsets
 
-    async def _poll(self, timeout: float | None, max_records: int) -> list[Record]:
+    def _poll_buffer(self, max_records: int) -> list[Record]:
+        """Starts a poll. If it returns no records, `_poll_nodes` must continue it."""
         if self._is_closed:
             raise ClosedError("the consumer is closed")
         if max_records < 1:
@@ -191,6 +192,12 @@ class BaseConsumer(ABC):
         if self._is_in_callback:
             raise InvalidError("a rebalance callback runs within a poll, and cannot poll itself")
         self._mark_processed()
+        is_due = self._fetcher.has_requests or time.monotonic() >= self._commit_at
+        return (
+            self._take(max_records) if not is_due and self._membership.is_at(self._version) else []
+        )
+
+    async def _poll_nodes(self, timeout: float | None, max_records: int) -> list[Record]:
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
         while True:
             try:
@@ -204,6 +211,9 @@ class BaseConsumer(ABC):
             if self._is_over(deadline):
                 return []
         # Nothing is awaited from here on, so a cancelled poll has taken no records.
+        return self._take(max_records)
+
+    def _take(self, max_records: int) -> list[Record]:
         buffer = self._fetcher.buffer
         self._returned = [buffer.popleft() for _ in range(min(max_records, len(buffer)))]
         self._result = _Records([record for record, _ in self._returned])

@@ -60,7 +60,7 @@ class Consumer(BaseConsumer):
         """
         self._owner.check()
         with self._lock:
-            return run(self._poll(timeout, max_records))
+            return self._poll_buffer(max_records) or run(self._poll_nodes(timeout, max_records))
 
     def commit(self) -> None:
         """Commits all records returned so far. Raises `ConflictError` if a partition was lost."""
@@ -160,7 +160,8 @@ class AsyncConsumer(BaseConsumer):
                 self._take_back()
             self._take_back_unreached(even_last=True)
             self._reader, self._cancellations, self._is_in_loop = task, _cancellations(task), False
-            return await self._poll(deadline - time.monotonic(), max_records)
+            remaining = deadline - time.monotonic()
+            return self._poll_buffer(max_records) or await self._poll_nodes(remaining, max_records)
 
         self._connection.check_loop()
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)

@@ -79,7 +79,10 @@ class Producer(BaseProducer[_RecordFuture]):
         record = encode_record(value, key, headers, timestamp_ms)
         future = _RecordFuture()
         future.set_running_or_notify_cancel()
-        run(self._buffer(topic, partition, record, future))
+        # A coroutine for each record would be a large part of its cost.
+        count = self._connection.cached_partition_count(topic)
+        if not (count and self._try_buffer(topic, count, partition, record, future)):
+            run(self._buffer(topic, partition, record, future))
         if _process.exiting.is_set():
             self._drain()
         return future
