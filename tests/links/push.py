@@ -224,8 +224,10 @@ def check_outage(folder):
             link.await_problem("connection failed")
             with endpoint:
                 while statuses[0] != 200:
-                    # A restart resets the pause, which would grow to 30 s.
-                    link.restart()
+                    # A restart resets the pause, which would grow to 30 s. A kill
+                    # would use the attempts of the messages that the link holds.
+                    link.stop()
+                    link.run()
                     link.await_problem(f"HTTP status {statuses[0]}")
                     statuses[:] = statuses[1:] or [200]
                 until("an empty queue", lambda: count(cluster, "in") == 0)

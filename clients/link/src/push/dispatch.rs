@@ -193,7 +193,8 @@ impl<'a> Dispatcher<'a> {
         match verdict.clone() {
             Some(Verdict::Refused(reason)) => {
                 if self.breaker.suspect(message_id) && !self.breaker.is_open() {
-                    self.fail(message_id, *is_probe, &reason);
+                    // The endpoint handles other messages, so this must not open the breaker.
+                    self.report_failure(message_id, &reason);
                     *verdict = Some(Verdict::Fail(reason));
                 } else {
                     self.pause(*is_probe, None, &reason);
@@ -225,7 +226,14 @@ impl<'a> Dispatcher<'a> {
         self.breaker.suspect(message_id);
         if self.breaker.fail(message_id, is_probe) {
             self.monitor.report(PAUSED, Err::<(), _>(reason));
-        } else if !self.monitor.has_problem(DELIVERY) {
+        } else {
+            self.report_failure(message_id, reason);
+        }
+    }
+
+    fn report_failure(&mut self, message_id: &str, reason: &str) {
+        self.has_succeeded = false;
+        if !self.monitor.has_problem(DELIVERY) {
             self.monitor.report(DELIVERY, Err::<(), _>(format!("message {message_id}: {reason}")));
         }
     }
