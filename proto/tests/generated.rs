@@ -13,9 +13,8 @@ use prost_types::{
 };
 use tonic_prost_build::Builder;
 
-const FILES: [&str; 21] = [
+const FILES: [&str; 20] = [
     "kontiki/v1/backup.proto",
-    "kontiki/v1/definitions.proto",
     "kontiki/v1/errors.proto",
     "kontiki/v1/events.proto",
     "kontiki/v1/exchange.proto",

@@ -28,9 +28,6 @@ spec:
     {{- with .Values.networkPolicy.monitoring }}
     - to: {{- toYaml . | nindent 8 }}
     {{- end }}
-    {{- with .Values.networkPolicy.egress }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
   {{- else }}
   policyTypes: [Ingress]
   {{- end }}

@@ -18,9 +18,8 @@ pub struct E2eArgs {
     /// Records per second.
     #[arg(long, default_value_t = 5_000)]
     rate: u64,
-    /// Duration of the run, such as 30s.
-    #[arg(long = "duration", alias = "seconds", value_name = "DURATION")]
-    #[arg(value_parser = crate::parse_seconds)]
+    /// Duration of the run in seconds.
+    #[arg(long)]
     seconds: Option<u64>,
 }
 

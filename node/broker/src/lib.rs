@@ -16,7 +16,6 @@
 //! * [`access`]: authentication and authorization
 //! * [`backup`]: backup of all shards, and restore into a new cluster
 //! * [`activity`]: cluster-wide statistics for the console
-//! * [`diagnosis`]: the objects that need attention
 //! * [`connections`]: the client connections of all nodes
 //! * [`limits`]: warnings before a limit stops producers
 //! * [`headers`]: reserved headers, and the properties that all protocols share
@@ -28,7 +27,6 @@ pub mod activity;
 mod broker;
 pub mod connections;
 mod counters;
-pub mod diagnosis;
 mod gateways;
 pub mod headers;
 mod history;
@@ -74,4 +72,4 @@ pub use kontiki_transactions::feeds;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};
 pub use self::peer::PeerService;
-pub use self::session::{Destination, HIDDEN, Listener, Operation, Protocol, Publisher, Session};
+pub use self::session::{Destination, HIDDEN, Listener, Protocol, Publisher, Session};

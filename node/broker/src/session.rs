@@ -25,9 +25,6 @@
 //! | `kafka_access` | Kafka's ACLs, SCRAM credentials and client quotas |
 //! | `kafka_configs` | Kafka's configs of groups and brokers |
 //! | `backup` | backup, restore and standby |
-//! | `definitions` | the definitions of all objects |
-//! | `diagnosis` | findings, and the consumers of a queue |
-//! | `operations` | the operations that a user interface may offer |
 //! | `mirrors` | copies of Kafka topics and their offsets |
 //! | `activity`, `history` | statistics that the console polls |
 //!
@@ -45,8 +42,6 @@ mod caller;
 mod cluster;
 mod connections;
 mod conversion;
-mod definitions;
-mod diagnosis;
 mod events;
 mod exchanges;
 mod feeds;
@@ -60,7 +55,6 @@ mod log;
 mod lookups;
 mod mirrors;
 mod moves;
-mod operations;
 mod queues;
 mod redaction;
 mod replies;
@@ -74,7 +68,6 @@ mod topology;
 mod tracking;
 mod transactions;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -91,7 +84,6 @@ use crate::services::Services;
 
 use self::caller::Caller;
 pub use self::exchanges::Publisher;
-pub use self::operations::Operation;
 pub use self::redaction::HIDDEN;
 pub use self::routes::Destination;
 
@@ -171,7 +163,6 @@ pub struct Session {
     cluster: Cluster,
     listener: Listener,
     caller: Caller,
-    address: Option<SocketAddr>,
 }
 
 impl Session {
@@ -188,20 +179,7 @@ impl Session {
             cluster: broker.cluster.clone(),
             listener,
             caller,
-            address: None,
         }
-    }
-
-    /// Sets the address of the client's connection, by which findings name it.
-    #[must_use]
-    pub fn with_address(self, address: Option<SocketAddr>) -> Self {
-        Self { address, ..self }
-    }
-
-    /// Returns the address of the client's connection, if known.
-    #[must_use]
-    pub fn address(&self) -> Option<SocketAddr> {
-        self.address
     }
 
     /// Returns a session of the same client over another protocol.

@@ -2,7 +2,6 @@
 //! checks that do not need a message have passed.
 
 use super::pattern::Pattern;
-use crate::search::Search;
 
 /// A node of the compiled expression tree.
 #[derive(Debug)]
@@ -28,7 +27,6 @@ pub(crate) enum Node {
     InConstants(Box<Node>, Vec<Constant>),
     Call(Function, Vec<Node>),
     Matches(Box<Node>, Pattern),
-    Search(Search),
     Fold(Box<Fold>),
 }
 

@@ -56,8 +56,7 @@ pub(super) struct Field {
     pub(super) name: String,
     pub(super) aliases: Vec<String>,
     pub(super) id: Id,
-    /// As JSON text, which needs much less memory than a tree.
-    pub(super) default: Option<String>,
+    pub(super) has_default: bool,
 }
 
 #[derive(Debug)]
@@ -111,10 +110,7 @@ impl Type {
             Self::Union(union) => names(union.by_label.keys()),
             Self::Record(name, record) => {
                 let aliases = record.fields.iter().flat_map(|field| &field.aliases);
-                let defaults = record.fields.iter().flat_map(|field| &field.default);
-                named(name)
-                    + names(record.positions.keys().chain(aliases))
-                    + defaults.map(String::capacity).sum::<usize>()
+                named(name) + names(record.positions.keys().chain(aliases))
             }
             Self::Enum(name, body) => named(name) + names(&body.symbols),
             Self::Fixed(name, _) => named(name),

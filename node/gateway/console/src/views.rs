@@ -7,7 +7,6 @@ mod connections;
 mod deadline;
 mod events;
 mod exchanges;
-mod forms;
 mod groups;
 mod health;
 mod history;
@@ -39,7 +38,6 @@ pub(crate) fn routes() -> impl Iterator<Item = &'static Route> {
         connections::ROUTES,
         events::ROUTES,
         exchanges::ROUTES,
-        forms::ROUTES,
         groups::ROUTES,
         history::ROUTES,
         messages::ROUTES,

@@ -161,8 +161,7 @@ impl Caller {
             authentication.session = broker.session(self.gateway.listener.clone(), client);
             authentication.epoch = epoch;
         }
-        let session = authentication.session.clone().with_address(self.line.remote_address());
-        Ok((session, authentication.session.throttle_delay()))
+        Ok((authentication.session.clone(), authentication.session.throttle_delay()))
     }
 
     /// Handles a `SaslHandshake` or `SaslAuthenticate` request.

@@ -111,8 +111,7 @@ impl<'a> RequestContext<'a> {
                 }
                 Some(Effect::Allow) if !client.allowed(permission, Kind::Queue, name) => {
                     let client = client.with_right(permission, Kind::Queue, name);
-                    let session = broker.session(listener.clone(), client);
-                    Cow::Owned(session.with_address(self.session.address()))
+                    Cow::Owned(broker.session(listener.clone(), client))
                 }
                 Some(Effect::Allow | Effect::Deny) | None => Cow::Borrowed(self.session),
             };

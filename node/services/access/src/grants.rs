@@ -31,11 +31,7 @@ struct Masks {
 impl Masks {
     fn add(&mut self, rule: &Rule, kind: Kind) {
         let side = if rule.allow { &mut self.allowed } else { &mut self.denied };
-        // Reading a topic or a schema consumes nothing, so browsing one is the same.
-        let reads = rule.rights.has(Right::Browse) && matches!(kind, Kind::Topic | Kind::Subject);
-        let rights = if reads { rule.rights.with(Right::Read) } else { rule.rights };
-        let rights = if rights.has(Right::Read) { rights.with(Right::Browse) } else { rights };
-        side[kind as usize].0 |= rights.0;
+        side[kind as usize].0 |= rule.rights.0;
     }
 }
 
@@ -225,7 +221,6 @@ impl Grants {
             Right::Describe => is_implied_by(!(CREATE_ONLY.0 | DELETE_ONLY.0)),
             Right::Create => left.has(right) || is_implied_by(CREATE_ONLY.0),
             Right::Delete => left.has(right) || is_implied_by(DELETE_ONLY.0),
-            Right::Browse => left.has(right) || left.has(Right::Read),
             Right::Read | Right::Write | Right::Alter => left.has(right),
         }
     }

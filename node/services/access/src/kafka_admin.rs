@@ -94,10 +94,7 @@ impl Authenticator {
     }
 
     /// Rejects an ACL that is invalid, or that denies something and would not be enforced.
-    ///
-    /// # Errors
-    /// The error names the reason.
-    pub fn check_acl(&self, acl: &Acl) -> Result<(), Error> {
+    fn check_acl(&self, acl: &Acl) -> Result<(), Error> {
         acls::check(acl, self.node().feature_level())?;
         if acl.allow {
             return Ok(());

@@ -258,7 +258,8 @@ impl Groups {
     }
 
     /// Returns a page of a group's lag per partition, starting after `after`, and whether more
-    /// follow. A partition is listed if its topic passes `visible`, and the group reads it.
+    /// follow. A partition is listed if its topic passes `visible`, and the group has committed an
+    /// offset in it or subscribes to it.
     ///
     /// # Errors
     /// The group's coordinator is unavailable.

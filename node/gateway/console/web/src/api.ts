@@ -1,7 +1,7 @@
 // Requests to the node that serves the page.
 
 import { useEffect, useState } from 'preact/hooks';
-import { BASE, href, type Params } from './router';
+import { href, type Params } from './router';
 
 const POLL_INTERVAL_MS = 2_000;
 const HEARTBEAT_TIMEOUT_MS = 5_000;
@@ -10,30 +10,26 @@ const READ_TIMEOUT_MS = 30_000;
 /** Longer than the node waits for a request's body, and then for the change. */
 const CHANGE_TIMEOUT_MS = 120_000;
 const CHANGED = 'changed';
-const UNANSWERED = 'The node is not responding.';
 
 /** A failed request. The status is 0 if the node did not respond. */
 export class ApiError extends Error {
   readonly status: number;
-  /** The URL that starts single sign-on, if that would help. */
-  readonly loginUrl?: string;
 
-  constructor(status: number, message: string, loginUrl?: string) {
+  constructor(status: number, message: string) {
     super(message);
     this.status = status;
-    this.loginUrl = loginUrl;
   }
 }
 
 export const toApiError = (error: unknown): ApiError =>
   error instanceof ApiError ? error : new ApiError(0, (error as Error).message);
 
-async function send<T>(url: string, init: RequestInit, unanswered: string): Promise<T> {
+async function request<T>(url: string, init: RequestInit, unanswered: string): Promise<T> {
   let response: Response;
   let text: string;
   try {
     // An absolute URL, because `fetch` refuses a relative one if the page's URL has credentials.
-    response = await fetch(`${location.origin}${BASE}/${url}`, init);
+    response = await fetch(`${location.origin}/api/${url}`, init);
     text = await response.text();
   } catch {
     throw new ApiError(0, unanswered);
@@ -43,58 +39,12 @@ async function send<T>(url: string, init: RequestInit, unanswered: string): Prom
   if ([502, 504].includes(response.status)) throw new ApiError(0, unanswered);
   const isText = response.headers.get('Content-Type')?.startsWith('text/plain');
   const reason = (isText && text.trim()) || `The request failed with status ${response.status}.`;
-  throw new ApiError(response.status, reason, response.headers.get('Kontiki-Login') ?? undefined);
-}
-
-const postOf = (input: object): RequestInit => ({
-  method: 'POST',
-  headers: { 'Content-Type': 'application/json' },
-  body: JSON.stringify(input),
-  signal: AbortSignal.timeout(CHANGE_TIMEOUT_MS),
-});
-
-let lastLoginChange: Promise<unknown> = Promise.resolve();
-
-/** Runs one renewal or logout at a time, in all tabs: a provider may accept a token only once. */
-function changeLogin<T>(step: 'refresh' | 'logout'): Promise<T> {
-  const run = (): Promise<T> => send(`auth/${step}`, postOf({}), UNANSWERED);
-  // Pages without TLS have no locks.
-  const locked = async (): Promise<T> =>
-    navigator.locks ? await navigator.locks.request(`login ${BASE}`, run) : run();
-  const change = lastLoginChange.then(locked, locked);
-  lastLoginChange = change;
-  return change;
-}
-
-let renewal: Promise<unknown> | undefined;
-
-/** Renews an expired login, and repeats the request, which the node refused before running it. */
-async function request<T>(url: string, init: RequestInit, unanswered: string): Promise<T> {
-  let loginUrl: string | undefined;
-  try {
-    return await send(`api/${url}`, init, unanswered);
-  } catch (error) {
-    ({ loginUrl } = toApiError(error));
-    if (!loginUrl) throw error;
-  }
-  renewal ??= changeLogin('refresh').finally(() => {
-    renewal = undefined;
-  });
-  await renewal.catch((error: ApiError) => {
-    // While the provider is down, the login page still offers a password.
-    throw error.status === 503 ? new ApiError(503, error.message, loginUrl) : error;
-  });
-  return send(`api/${url}`, init, unanswered);
-}
-
-/** Ends the login here, and then at the provider. */
-export async function logOut(): Promise<void> {
-  location.assign((await changeLogin<{ url: string }>('logout')).url);
+  throw new ApiError(response.status, reason);
 }
 
 /** Reads `/api/PATH` once. */
 export function get<T>(path: string, params?: Params, signal?: AbortSignal): Promise<T> {
-  return request(href(path, params), { signal }, UNANSWERED);
+  return request(href(path, params), { signal }, 'The node is not responding.');
 }
 
 /** Reloads everything that `useApi` shows. */
@@ -104,8 +54,11 @@ export function refresh(): void {
 
 /** Makes a change, and then refreshes everything that `useApi` shows. */
 export async function post<T>(path: string, input: object): Promise<T> {
+  const headers = { 'Content-Type': 'application/json' };
   const unanswered = 'The node did not respond. The change may or may not have been made.';
-  const result = await request<T>(path, postOf(input), unanswered);
+  const signal = AbortSignal.timeout(CHANGE_TIMEOUT_MS);
+  const init = { method: 'POST', headers, body: JSON.stringify(input), signal };
+  const result = await request<T>(path, init, unanswered);
   refresh();
   return result;
 }

@@ -25,8 +25,7 @@ use crate::state::Queues;
 use crate::waiter::Identity;
 
 /// Returns the key of the polling consumer with this id. It is even, and not 0.
-#[must_use]
-pub fn polling_key(id: &str) -> u64 {
+fn polling_key(id: &str) -> u64 {
     (group_hash(id) & !1).max(2)
 }
 

@@ -2,7 +2,6 @@
 
 import { type ComponentChildren, Fragment, type VNode } from 'preact';
 import { href } from '../router';
-import { visibleName } from './content';
 
 export interface Note {
   level: 'good' | 'notice' | 'warning' | 'critical' | 'plain';
@@ -23,7 +22,7 @@ export function Badges({ notes }: { notes: Note[] }): VNode {
 
 /** A name that a user chose. With `page`, it links to `PAGE?name=NAME`. */
 export function Name({ name, page }: { name: string; page?: string }): VNode {
-  const text = <bdi class="name">{visibleName(name)}</bdi>;
+  const text = <bdi class="name">{name}</bdi>;
   return page ? <a href={href(page, { name })}>{text}</a> : text;
 }
 

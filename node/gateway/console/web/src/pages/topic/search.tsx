@@ -3,8 +3,7 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { Field, valuesOf } from '../../components/action';
-import { TextSearch } from '../../components/scan';
-import { currentPath, hrefWith, navigate, useQuery } from '../../router';
+import { hrefWith, navigate, useQuery } from '../../router';
 
 const NAMES = [
   'from',
@@ -12,7 +11,6 @@ const NAMES = [
   'time_ms',
   'partition',
   'key',
-  'text',
   'filter',
   'language',
   'uncommitted',
@@ -72,7 +70,7 @@ export function SearchForm({ selection, partitions, onRepeat }: SearchFormProps)
     const values = valuesOf(form);
     const time_ms = values.time && String(new Date(values.time).getTime());
     const url = hrefWith(pick({ ...values, time_ms }));
-    if (url === currentPath() + location.search) onRepeat();
+    if (url === location.pathname + location.search) onRepeat();
     else navigate(url);
   };
   return (
@@ -125,7 +123,6 @@ export function SearchForm({ selection, partitions, onRepeat }: SearchFormProps)
       <Field label="Key">
         <input name="key" placeholder="Any" defaultValue={selection.key ?? ''} />
       </Field>
-      <TextSearch text={selection.text} />
       <Field label="Filter">
         <input
           name="filter"
