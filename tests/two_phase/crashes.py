@@ -16,7 +16,7 @@ import subprocess
 import sys
 import tempfile
 import uuid
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from unittest import mock
 
 import grpc
@@ -42,18 +42,18 @@ def child(address: str, path: str, queue: str, at: str, how: str, *names: str) -
         print(name, flush=True)
 
     client = kontiki.Client(address)
-    call: Callable[..., object] = client.connection.call
+    call: Callable[..., Awaitable[object]] = client.connection.call_async
 
-    def traced(method: str, *arguments: object, **options: object) -> object:
+    async def traced(method: str, *arguments: object, **options: object) -> object:
         name = method.removeprefix("Transactions/")
         step(f"{name} request")
-        response = call(method, *arguments, **options)
+        response = await call(method, *arguments, **options)
         step(f"{name} response")
         return response
 
     db = two_phase.connect(path)
     db.set_trace_callback(lambda statement: step(statement.split()[0]))
-    with client, mock.patch.object(client.connection, "call", traced):
+    with client, mock.patch.object(client.connection, "call_async", traced):
         two_phase.run(db, client, queue, *names)
 
 
