@@ -78,7 +78,7 @@ test-all: test ## Run all of the above, release build tests, long simulations an
 	BUILD=release scripts/test differential
 	BUILD=release scripts/test applications
 	BUILD=release scripts/test scaling
-	BUILD=release scripts/test links
+	BUILD=release scripts/test links diagnosis
 	BUILD=release scripts/test benchmarks
 	scripts/test deny long-simulation
 

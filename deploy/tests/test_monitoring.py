@@ -94,6 +94,7 @@ def test_every_alert_fires_in_a_test() -> None:
 def test_alerts_fire_when_they_should() -> None:
     run("promtool", "check", "rules", RULES)
     run("promtool", "test", "rules", RULE_TESTS)
+    run("promtool", "test", "rules", RULE_TESTS.with_name("findings_test.yml"))
 
 
 def test_the_program_knows_the_commands_of_the_runbooks() -> None:

@@ -145,6 +145,8 @@ networkPolicy:
   monitoring: []
   # Whether nodes may connect only to each other, to DNS and to the `monitoring` peers.
   restrictEgress: false
+  # With `restrictEgress`: further NetworkPolicyEgressRules, such as one for an identity provider.
+  egress: []
 
 monitoring:
   # Whether to create a ServiceMonitor, alert rules and dashboards. Requires the Prometheus
@@ -191,6 +193,22 @@ backup:
   # Additional Kubernetes fields for the backup pods and their container, applied after `jobs`.
   podSpec: {}
   containerSpec: {}
+
+# A Job that runs `kontiki apply` after each installation and upgrade.
+apply:
+  enabled: false
+  # The definitions, in TOML format: --set-file apply.file=definitions.toml
+  file: ""
+  # Instead of `file`: an existing ConfigMap with definitions.toml and the schema files it names.
+  configMapName: ""
+  # Whether to delete the objects that the file does not define, including those of clients.
+  prune: false
+  # With `prune`: delete only names with this prefix, and only these kinds, such as [binding, rule].
+  prefix: ""
+  kinds: []
+  # The one revision of the release that may make changes that can drop data. In any other, such a
+  # change fails the job.
+  allowDataLossInRevision: 0
 
 # A Deployment that runs `kontiki link`: migration from Kafka, webhooks, or a standby.
 link:

@@ -934,8 +934,23 @@ pub mod history_response {
         pub coarse: ::prost::bytes::Bytes,
     }
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ActivityRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ActivityRequest {
+    /// If set, the node reports only `clients`. Earlier releases ignore it.
+    #[prost(message, repeated, tag = "1")]
+    pub clients_of: ::prost::alloc::vec::Vec<activity_request::Object>,
+}
+/// Nested message and enum types in `ActivityRequest`.
+pub mod activity_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Object {
+        /// "queue", "group", "subscription" or "transaction".
+        #[prost(string, tag = "1")]
+        pub kind: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub name: ::prost::alloc::string::String,
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ActivityPart {
     #[prost(message, repeated, tag = "1")]
@@ -956,6 +971,11 @@ pub struct ActivityPart {
     /// Shards whose last group is in this response. Earlier releases report no groups.
     #[prost(uint32, repeated, tag = "7")]
     pub group_shards: ::prost::alloc::vec::Vec<u32>,
+    #[prost(message, repeated, tag = "8")]
+    pub clients: ::prost::alloc::vec::Vec<activity_part::Clients>,
+    /// Whether a shard that the node leads coordinates an unfinished transaction.
+    #[prost(bool, tag = "9")]
+    pub has_transactions: bool,
 }
 /// Nested message and enum types in `ActivityPart`.
 pub mod activity_part {
@@ -974,7 +994,7 @@ pub mod activity_part {
         #[prost(uint64, tag = "5")]
         pub bytes_out: u64,
     }
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Partition {
         #[prost(uint64, tag = "1")]
         pub topic: u64,
@@ -994,7 +1014,7 @@ pub mod activity_part {
         #[prost(bool, tag = "7")]
         pub is_sparse: bool,
     }
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Queue {
         #[prost(uint64, tag = "1")]
         pub available: u64,
@@ -1025,6 +1045,77 @@ pub mod activity_part {
         /// The part of `moving` that is set aside because its target does not accept it.
         #[prost(uint64, tag = "11")]
         pub parked: u64,
+        /// Not set by earlier releases.
+        #[prost(message, optional, tag = "12")]
+        pub progress: ::core::option::Option<Progress>,
+    }
+    /// The recent outcomes of a queue's deliveries. `kontiki_queues::Outcomes` describes the fields.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Progress {
+        #[prost(uint64, tag = "1")]
+        pub acknowledged: u64,
+        #[prost(uint64, tag = "2")]
+        pub processing_ms: u64,
+        #[prost(uint64, tag = "3")]
+        pub stalled_ms: u64,
+        #[prost(uint64, optional, tag = "4")]
+        pub unattended_ms: ::core::option::Option<u64>,
+        #[prost(uint64, tag = "5")]
+        pub failures: u64,
+        #[prost(uint64, tag = "6")]
+        pub failing_ms: u64,
+        #[prost(uint64, tag = "7")]
+        pub dropped: u64,
+        #[prost(uint64, tag = "8")]
+        pub held_ms: u64,
+        #[prost(uint32, tag = "9")]
+        pub attempts: u32,
+        #[prost(string, tag = "10")]
+        pub retried_id: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "11")]
+        pub growth: u64,
+    }
+    /// The clients of one object in `ActivityRequest.clients_of`.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Clients {
+        /// The object's position in the request.
+        #[prost(uint32, tag = "1")]
+        pub index: u32,
+        /// The clients that use or used the object through this node.
+        #[prost(message, repeated, tag = "2")]
+        pub clients: ::prost::alloc::vec::Vec<Client>,
+        /// Set by the leader of a queue.
+        #[prost(message, repeated, tag = "3")]
+        pub holders: ::prost::alloc::vec::Vec<Holder>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Client {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub address: ::prost::alloc::string::String,
+        #[prost(string, tag = "3")]
+        pub protocol: ::prost::alloc::string::String,
+        /// The key of a queue's consumer; 0 if it has none.
+        #[prost(uint64, tag = "4")]
+        pub key: u64,
+        /// Whether it is a connected consumer of a queue.
+        #[prost(bool, tag = "5")]
+        pub is_attached: bool,
+        /// Time of its last request, or of its attachment, in milliseconds since 1970.
+        #[prost(int64, tag = "6")]
+        pub seen_ms: i64,
+    }
+    /// The leases of the consumer with this key.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Holder {
+        #[prost(uint64, tag = "1")]
+        pub key: u64,
+        #[prost(uint64, tag = "2")]
+        pub leased: u64,
+        /// Start of the oldest lease, in milliseconds since 1970.
+        #[prost(int64, optional, tag = "3")]
+        pub since_ms: ::core::option::Option<i64>,
     }
     /// A consumer group in a shard that the node leads.
     #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1049,6 +1140,12 @@ pub mod activity_part {
         /// The committed offset in each of `partitions`; 0 if there is none.
         #[prost(uint64, repeated, tag = "3")]
         pub offsets: ::prost::alloc::vec::Vec<u64>,
+        /// Those of `partitions` without a committed offset, in ascending order.
+        #[prost(uint32, repeated, tag = "4")]
+        pub uncommitted: ::prost::alloc::vec::Vec<u32>,
+        /// Whether the group has members, and none of them subscribes to the topic.
+        #[prost(bool, tag = "5")]
+        pub is_former: bool,
     }
     /// Lag of a durable subscription in the partitions that the node leads.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -822,6 +822,301 @@ pub mod backup_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Generated server implementations.
+pub mod definitions_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DefinitionsServer.
+    pub trait Definitions: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the definitions at one point in time, in an order that does not depend on history.
+        fn export_definitions(
+            &self,
+            request: tonic::Request<crate::v1::ExportDefinitionsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ExportDefinitionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Validates definitions, and returns the changes that make the cluster match them. It changes
+        /// nothing.
+        fn plan_definitions(
+            &self,
+            request: tonic::Request<crate::v1::PlanDefinitionsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::PlanDefinitionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Makes one change of a plan. It succeeds if the object already matches.
+        fn apply_definition(
+            &self,
+            request: tonic::Request<crate::v1::ApplyDefinitionRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ApplyDefinitionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+    }
+    /// Serves `kontiki export` and `kontiki apply`. Every call requires the role `administrator`.
+    ///
+    /// A definition describes one topic, queue, binding or other object. It is a JSON object with one
+    /// member, whose name is the kind and whose value has the keys of that kind's table in the file of
+    /// `kontiki apply`: {"queue": {"name": "jobs", "settings": {"lease_ms": "1min"}}}.
+    #[derive(Debug)]
+    pub struct DefinitionsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DefinitionsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DefinitionsServer<T>
+    where
+        T: Definitions,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/kontiki.v1.Definitions/ExportDefinitions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExportDefinitionsSvc<T: Definitions>(pub Arc<T>);
+                    impl<
+                        T: Definitions,
+                    > tonic::server::UnaryService<crate::v1::ExportDefinitionsRequest>
+                    for ExportDefinitionsSvc<T> {
+                        type Response = crate::v1::ExportDefinitionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::ExportDefinitionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Definitions>::export_definitions(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExportDefinitionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Definitions/PlanDefinitions" => {
+                    #[allow(non_camel_case_types)]
+                    struct PlanDefinitionsSvc<T: Definitions>(pub Arc<T>);
+                    impl<
+                        T: Definitions,
+                    > tonic::server::UnaryService<crate::v1::PlanDefinitionsRequest>
+                    for PlanDefinitionsSvc<T> {
+                        type Response = crate::v1::PlanDefinitionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::PlanDefinitionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Definitions>::plan_definitions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PlanDefinitionsSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Definitions/ApplyDefinition" => {
+                    #[allow(non_camel_case_types)]
+                    struct ApplyDefinitionSvc<T: Definitions>(pub Arc<T>);
+                    impl<
+                        T: Definitions,
+                    > tonic::server::UnaryService<crate::v1::ApplyDefinitionRequest>
+                    for ApplyDefinitionSvc<T> {
+                        type Response = crate::v1::ApplyDefinitionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::ApplyDefinitionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Definitions>::apply_definition(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ApplyDefinitionSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DefinitionsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Definitions";
+    impl<T> tonic::server::NamedService for DefinitionsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchRequest {
     /// 1 to 1,024 partitions.
@@ -2577,6 +2872,76 @@ pub mod pub_sub_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeQueueResponse {
+    #[prost(string, tag = "1")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub queue_id: u64,
+    #[prost(map = "string, string", tag = "3")]
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Version of the settings: starts at 1 and increases with each change.
+    #[prost(uint64, tag = "4")]
+    pub settings_version: u64,
+    #[prost(int64, tag = "5")]
+    pub created_ms: i64,
+    /// Messages that can be received (in a FIFO queue: once their group is not blocked).
+    #[prost(uint64, tag = "6")]
+    pub available: u64,
+    /// Messages leased to consumers.
+    #[prost(uint64, tag = "7")]
+    pub leased: u64,
+    /// Messages scheduled for later delivery.
+    #[prost(uint64, tag = "8")]
+    pub scheduled: u64,
+    /// Messages being transferred to another queue.
+    #[prost(uint64, tag = "9")]
+    pub moving: u64,
+    /// Bytes of the stored batches. A batch is stored until all of its messages are settled.
+    #[prost(uint64, tag = "10")]
+    pub bytes: u64,
+    /// Time at which the oldest message was stored, in milliseconds since 1970; 0 if the queue is
+    /// empty.
+    #[prost(int64, tag = "11")]
+    pub oldest_ms: i64,
+    /// The `_total` fields count from the creation of the queue.
+    #[prost(uint64, tag = "12")]
+    pub sent_total: u64,
+    #[prost(uint64, tag = "13")]
+    pub delivered_total: u64,
+    #[prost(uint64, tag = "14")]
+    pub acknowledged_total: u64,
+    #[prost(uint64, tag = "15")]
+    pub leases_ended_total: u64,
+    #[prost(uint64, tag = "16")]
+    pub dropped_total: u64,
+    #[prost(uint64, tag = "17")]
+    pub moved_total: u64,
+    #[prost(uint64, tag = "18")]
+    pub purged_total: u64,
+    #[prost(uint64, tag = "19")]
+    pub duplicates_total: u64,
+    /// Number of consumers known to the leader: those that are waiting for messages, hold leases, or
+    /// did so within consumer_timeout_ms. All consumers without an id count as one.
+    #[prost(uint32, tag = "20")]
+    pub consumers: u32,
+    /// Id of the consumer that receives messages, if the queue is exclusive or has a single active
+    /// consumer.
+    #[prost(string, tag = "21")]
+    pub active_consumer: ::prost::alloc::string::String,
+    /// State of the circuit breaker.
+    #[prost(enumeration = "crate::v1::BreakerState", tag = "22")]
+    pub breaker: i32,
+    /// The messages that count toward length_max, and the bytes that count toward bytes_max. Absent if
+    /// the queue's leader predates these fields.
+    #[prost(uint64, optional, tag = "23")]
+    pub counted_messages: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "24")]
+    pub counted_bytes: ::core::option::Option<u64>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiveRequest {
     #[prost(string, tag = "1")]
@@ -2689,7 +3054,7 @@ pub mod queue_server {
             &self,
             request: tonic::Request<crate::v1::DescribeQueueRequest>,
         ) -> impl Future<Output = std::result::Result<
-            tonic::Response<crate::v1::DescribeQueueResponse>,
+            tonic::Response<super::DescribeQueueResponse>,
             tonic::Status,
         >> + std::marker::Send;
         /// Lists queues in name order, with pagination.
@@ -3053,7 +3418,7 @@ pub mod queue_server {
                         T: Queue,
                     > tonic::server::UnaryService<crate::v1::DescribeQueueRequest>
                     for DescribeQueueSvc<T> {
-                        type Response = crate::v1::DescribeQueueResponse;
+                        type Response = super::DescribeQueueResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
@@ -8424,10 +8789,44 @@ pub mod transactions_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Allows or denies permissions on resources. Deny rules take precedence over allow rules.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Rule {
+    /// Whether the rule denies the permissions instead of allowing them.
+    #[prost(bool, tag = "3")]
+    pub deny: bool,
+    #[prost(enumeration = "Right", repeated, tag = "4")]
+    pub rights: ::prost::alloc::vec::Vec<i32>,
+    /// Holds the number of any `ResourceKind`. Read it as one: a client that maps numbers outside
+    /// `ThingKind` to 0 would mistake a rule of a newer type for a rule on all types.
+    /// `resource_kind` in AddRuleRequest and ListRulesResponse is declared with that enum.
+    #[prost(enumeration = "crate::v1::ThingKind", tag = "5")]
+    pub kind: i32,
+    /// Resource name, or a name prefix if `prefix` is set.
+    #[prost(string, tag = "6")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether `name` is a prefix. An empty prefix matches all resources.
+    #[prost(bool, tag = "7")]
+    pub prefix: bool,
+    /// The user or role that the rule applies to. Unset: all authenticated users.
+    #[prost(oneof = "rule::Who", tags = "1, 2")]
+    pub who: ::core::option::Option<rule::Who>,
+}
+/// Nested message and enum types in `Rule`.
+pub mod rule {
+    /// The user or role that the rule applies to. Unset: all authenticated users.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Who {
+        #[prost(string, tag = "1")]
+        User(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Role(::prost::alloc::string::String),
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddRuleRequest {
     #[prost(message, optional, tag = "1")]
-    pub rule: ::core::option::Option<crate::v1::Rule>,
+    pub rule: ::core::option::Option<Rule>,
     /// The resource type of the rule. `rule.kind` must be unset or have the same number. Set both
     /// unless all nodes know this field: an older node would add a rule on all types.
     #[prost(enumeration = "crate::v1::ResourceKind", tag = "2")]
@@ -8445,13 +8844,69 @@ pub mod list_rules_response {
         #[prost(uint64, tag = "1")]
         pub rule_id: u64,
         #[prost(message, optional, tag = "2")]
-        pub rule: ::core::option::Option<crate::v1::Rule>,
+        pub rule: ::core::option::Option<super::Rule>,
         /// Creation time, in milliseconds since 1970.
         #[prost(int64, tag = "3")]
         pub created_ms: i64,
         /// The resource type of the rule. Absent if the node predates this field: use `rule.kind`.
         #[prost(enumeration = "crate::v1::ResourceKind", optional, tag = "4")]
         pub resource_kind: ::core::option::Option<i32>,
+    }
+}
+/// A permission on a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Right {
+    Unspecified = 0,
+    /// Read records; receive, settle and peek at messages.
+    Read = 1,
+    /// Produce records; send and publish messages.
+    Write = 2,
+    Create = 3,
+    /// Change the resource's settings.
+    Alter = 4,
+    /// Delete the resource or its contents.
+    Delete = 5,
+    /// List and describe the resource. Implied by every other permission on the resource.
+    Describe = 6,
+    /// All permissions.
+    All = 7,
+    /// See contents without consuming them: peek at, scan and find a queue's messages, and read topics
+    /// and schemas. Implied by RIGHT_READ, and denied with it. Requires feature level 9.
+    Browse = 8,
+}
+impl Right {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RIGHT_UNSPECIFIED",
+            Self::Read => "RIGHT_READ",
+            Self::Write => "RIGHT_WRITE",
+            Self::Create => "RIGHT_CREATE",
+            Self::Alter => "RIGHT_ALTER",
+            Self::Delete => "RIGHT_DELETE",
+            Self::Describe => "RIGHT_DESCRIBE",
+            Self::All => "RIGHT_ALL",
+            Self::Browse => "RIGHT_BROWSE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RIGHT_UNSPECIFIED" => Some(Self::Unspecified),
+            "RIGHT_READ" => Some(Self::Read),
+            "RIGHT_WRITE" => Some(Self::Write),
+            "RIGHT_CREATE" => Some(Self::Create),
+            "RIGHT_ALTER" => Some(Self::Alter),
+            "RIGHT_DELETE" => Some(Self::Delete),
+            "RIGHT_DESCRIBE" => Some(Self::Describe),
+            "RIGHT_ALL" => Some(Self::All),
+            "RIGHT_BROWSE" => Some(Self::Browse),
+            _ => None,
+        }
     }
 }
 /// Generated server implementations.
@@ -9471,6 +9926,15 @@ pub mod cluster_server {
             tonic::Response<super::DescribeClusterResponse>,
             tonic::Status,
         >> + std::marker::Send;
+        /// Returns the queues, groups, subscriptions and transactions that need attention, among those
+        /// that the client may describe. The console and the alerts show the same findings.
+        fn diagnose(
+            &self,
+            request: tonic::Request<crate::v1::DiagnoseRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DiagnoseResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster
         /// members adds itself when it starts.
         fn add_node(
@@ -9696,6 +10160,51 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeClusterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kontiki.v1.Cluster/Diagnose" => {
+                    #[allow(non_camel_case_types)]
+                    struct DiagnoseSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<crate::v1::DiagnoseRequest>
+                    for DiagnoseSvc<T> {
+                        type Response = crate::v1::DiagnoseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::v1::DiagnoseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::diagnose(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DiagnoseSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -10734,6 +11243,169 @@ pub mod backup_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "CompleteBackup"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated client implementations.
+pub mod definitions_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Serves `kontiki export` and `kontiki apply`. Every call requires the role `administrator`.
+    ///
+    /// A definition describes one topic, queue, binding or other object. It is a JSON object with one
+    /// member, whose name is the kind and whose value has the keys of that kind's table in the file of
+    /// `kontiki apply`: {"queue": {"name": "jobs", "settings": {"lease_ms": "1min"}}}.
+    #[derive(Debug, Clone)]
+    pub struct DefinitionsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> DefinitionsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DefinitionsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DefinitionsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the definitions at one point in time, in an order that does not depend on history.
+        pub async fn export_definitions(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::ExportDefinitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ExportDefinitionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Definitions/ExportDefinitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Definitions", "ExportDefinitions"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Validates definitions, and returns the changes that make the cluster match them. It changes
+        /// nothing.
+        pub async fn plan_definitions(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::PlanDefinitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::PlanDefinitionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Definitions/PlanDefinitions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Definitions", "PlanDefinitions"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes one change of a plan. It succeeds if the object already matches.
+        pub async fn apply_definition(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::ApplyDefinitionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ApplyDefinitionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Definitions/ApplyDefinition",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Definitions", "ApplyDefinition"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -13041,6 +13713,32 @@ pub mod cluster_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "DescribeCluster"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the queues, groups, subscriptions and transactions that need attention, among those
+        /// that the client may describe. The console and the alerts show the same findings.
+        pub async fn diagnose(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::DiagnoseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DiagnoseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Cluster/Diagnose",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Cluster", "Diagnose"));
             self.inner.unary(req, path, codec).await
         }
         /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster

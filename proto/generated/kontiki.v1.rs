@@ -1080,6 +1080,103 @@ pub mod backup_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Selects objects. The default selects all.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DefinitionScope {
+    /// Only these kinds, such as "topic". Empty: all.
+    #[prost(string, repeated, tag = "1")]
+    pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only names with this prefix. A binding has the name of its destination, and a rule that of its
+    /// resource.
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportDefinitionsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub scope: ::core::option::Option<DefinitionScope>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportDefinitionsResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub definitions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanDefinitionsRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub definitions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Also delete the objects in this scope that have no definition. Absent: delete none.
+    #[prost(message, optional, tag = "2")]
+    pub prune: ::core::option::Option<DefinitionScope>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanDefinitionsResponse {
+    /// In the order in which they must be applied. Empty if there are errors.
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<DefinitionChange>,
+    /// At most 100.
+    #[prost(message, repeated, tag = "2")]
+    pub errors: ::prost::alloc::vec::Vec<DefinitionError>,
+}
+/// The creation, update or deletion of one object.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DefinitionChange {
+    /// "create", "update" or "delete".
+    #[prost(string, tag = "1")]
+    pub action: ::prost::alloc::string::String,
+    /// The kind and identity of the object, such as "queue jobs".
+    #[prost(string, tag = "2")]
+    pub object: ::prost::alloc::string::String,
+    /// The definition to pass to ApplyDefinition.
+    #[prost(string, tag = "3")]
+    pub definition: ::prost::alloc::string::String,
+    /// The index of the definition in the request. Absent for a deletion.
+    #[prost(uint32, optional, tag = "4")]
+    pub index: ::core::option::Option<u32>,
+    /// One line for each value that changes.
+    #[prost(string, repeated, tag = "5")]
+    pub differences: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ways in which the change can drop data.
+    #[prost(string, repeated, tag = "6")]
+    pub data_loss: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Other consequences.
+    #[prost(string, repeated, tag = "7")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The reason why a definition cannot be applied.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DefinitionError {
+    /// The index of the definition in the request. Absent for a deletion.
+    #[prost(uint32, optional, tag = "1")]
+    pub index: ::core::option::Option<u32>,
+    /// The key or setting that is wrong; empty if it is the definition as a whole.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ApplyDefinitionRequest {
+    #[prost(string, tag = "1")]
+    pub definition: ::prost::alloc::string::String,
+    /// Delete the object instead.
+    #[prost(bool, tag = "2")]
+    pub delete: bool,
+    /// Without it, a change that can drop data fails with FAILED_PRECONDITION.
+    #[prost(bool, tag = "3")]
+    pub allow_data_loss: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ApplyDefinitionResponse {}
 /// The leader of a shard, as known to the responding node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderHint {
@@ -18396,6 +18493,79 @@ pub struct RaiseFeatureLevelResponse {
     /// The feature level now in effect.
     #[prost(uint32, tag = "1")]
     pub feature_level: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiagnoseRequest {
+    /// Only objects of this type: "queue", "group", "subscription" or "transaction". Empty: all types.
+    #[prost(string, tag = "1")]
+    pub object: ::prost::alloc::string::String,
+    /// Only objects with this name. Empty: all names. Fails with NOT_FOUND if the client sees no such
+    /// object, unless `object` is "transaction".
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Maximum number of findings of each kind, up to 100. 0: 20.
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DiagnoseResponse {
+    /// Sorted by kind, then by descending `count`.
+    #[prost(message, repeated, tag = "1")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
+    /// Number of findings beyond the limit.
+    #[prost(uint64, tag = "2")]
+    pub omitted: u64,
+    /// Whether all figures are known. Otherwise findings may be missing.
+    #[prost(bool, tag = "3")]
+    pub complete: bool,
+    /// The problems of nodes and shards, as in DescribeCluster. Empty if the request selects objects,
+    /// or if the client may not describe the cluster.
+    #[prost(message, repeated, tag = "4")]
+    pub problems: ::prost::alloc::vec::Vec<Problem>,
+}
+/// A reason why an object needs attention.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Finding {
+    /// Machine-readable type, such as "stalled". Later releases may add types.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(enumeration = "Severity", tag = "2")]
+    pub severity: i32,
+    /// The object's type, as in DiagnoseRequest, and its name. For a transaction, this is its id.
+    #[prost(string, tag = "3")]
+    pub object: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub name: ::prost::alloc::string::String,
+    /// Number of affected messages or records; 1 for a transaction.
+    #[prost(uint64, tag = "5")]
+    pub count: u64,
+    /// Human-readable observation, and the next step.
+    #[prost(string, tag = "6")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub advice: ::prost::alloc::string::String,
+    /// Up to five of the consumers or producers involved.
+    #[prost(message, repeated, tag = "8")]
+    pub clients: ::prost::alloc::vec::Vec<FindingClient>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindingClient {
+    /// The consumer id, AMQP consumer tag or Kafka client id. May be empty.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// "host:port", or the host of a group's member. Empty if unknown.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    /// Such as "amqp". Empty if unknown.
+    #[prost(string, tag = "3")]
+    pub protocol: ::prost::alloc::string::String,
+    /// Number of messages that the client holds. Absent if unknown.
+    #[prost(uint64, optional, tag = "4")]
+    pub leased: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

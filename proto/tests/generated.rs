@@ -13,8 +13,9 @@ use prost_types::{
 };
 use tonic_prost_build::Builder;
 
-const FILES: [&str; 20] = [
+const FILES: [&str; 21] = [
     "kontiki/v1/backup.proto",
+    "kontiki/v1/definitions.proto",
     "kontiki/v1/errors.proto",
     "kontiki/v1/events.proto",
     "kontiki/v1/exchange.proto",

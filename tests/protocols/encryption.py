@@ -10,17 +10,14 @@ import secrets
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.request
 import uuid
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import confluent_kafka
 import zstandard
+from _node import KONTIKI, node
 
-KONTIKI = os.environ["KONTIKI_BIN"]
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 # Backups omit these.
 SECRET = "access key secret"
@@ -104,29 +101,6 @@ def write_marks(is_encrypted: bool) -> dict[str, str]:
     command("user", "create", mark("user"))
     key = json.loads(command("user", "create-key", mark("user"), "--output=json"))
     return marks | {SECRET: key["secret"]}
-
-
-@contextmanager
-def node(folder: Path, flags: list[str]) -> Iterator[dict[str, str]]:
-    """Runs a node, and yields the environment for its clients."""
-    log = folder / "dev.log"
-    for port in range(14800, 15000, 20):
-        command = [KONTIKI, "dev", "--nodes=1", f"--data-dir={folder}", *flags]
-        with log.open("w") as output:
-            process = subprocess.Popen([*command, f"--base-port={port}"], stdout=output)
-        try:
-            deadline = time.monotonic() + 120
-            while process.poll() is None and "\nready" not in log.read_text():
-                assert time.monotonic() < deadline, log.read_text()
-                time.sleep(0.1)
-            # Otherwise a port is in use.
-            if process.poll() is None and "\nnote:" not in log.read_text():
-                yield {**os.environ, "KONTIKI_BOOTSTRAP": f"127.0.0.1:{port}"}
-                return
-        finally:
-            process.terminate()
-            process.wait()
-    raise AssertionError(log.read_text())
 
 
 def found_in(directory: Path, marks: dict[str, str]) -> set[str]:

@@ -4,9 +4,11 @@ use kontiki_proto::{latest, v1};
 use latest::access_client::AccessClient as LatestAccessClient;
 use latest::backup_client::BackupClient as LatestBackupClient;
 use latest::cluster_client::ClusterClient as LatestClusterClient;
+use latest::definitions_client::DefinitionsClient;
 use latest::feeds_client::FeedsClient as LatestFeedsClient;
 use latest::log_client::LogClient as LatestLogClient;
 use latest::mirrors_client::MirrorsClient;
+use latest::queue_client::QueueClient as LatestQueueClient;
 use latest::topics_client::TopicsClient as LatestTopicsClient;
 use v1::access_client::AccessClient;
 use v1::backup_client::BackupClient;
@@ -110,6 +112,10 @@ calls! {
     impl LatestAdmin using latest;
     /// Like [`Admin::describe_cluster`], and reports halted replicas and replica moves.
     LatestClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+    /// Returns the queues, groups, subscriptions and transactions that need attention.
+    LatestClusterClient Always diagnose(DiagnoseRequest) -> DiagnoseResponse;
+    /// Like [`Admin::describe_queue`], and reports the usage of the queue's limits.
+    LatestQueueClient Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
     /// Selects the replica moves that the cluster starts by itself.
     LatestClusterClient Always set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
     /// Starts moving a partition, a queue or an event store to another shard.
@@ -123,6 +129,8 @@ calls! {
     /// Starts the moves that spread partitions evenly over the shards, or only returns the plan.
     LatestClusterClient IfNoEffect rebalance_partitions(RebalancePartitionsRequest)
         -> RebalancePartitionsResponse;
+    /// Like [`Admin::add_rule`], with all permissions and resource types.
+    LatestAccessClient Always add_rule(AddRuleRequest) -> AddRuleResponse;
     /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.
     LatestAccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
     /// Like [`Admin::describe_topic`], and reports each partition's last stable offset.
@@ -139,6 +147,13 @@ calls! {
     LatestBackupClient Always replace_range(ReplaceRangeRequest) -> RestorePartResponse;
     /// Reports that a standby has all parts of its backup.
     LatestBackupClient Always complete_backup(FinishRestoreRequest) -> FinishRestoreResponse;
+    /// Returns the definitions of topics, queues and other objects.
+    DefinitionsClient Always export_definitions(ExportDefinitionsRequest)
+        -> ExportDefinitionsResponse;
+    /// Validates definitions, and returns the changes that make the cluster match them.
+    DefinitionsClient Always plan_definitions(PlanDefinitionsRequest) -> PlanDefinitionsResponse;
+    /// Makes one change of a plan.
+    DefinitionsClient Always apply_definition(ApplyDefinitionRequest) -> ApplyDefinitionResponse;
     /// Creates a mirror of a Kafka topic, or updates its partitions and configs.
     MirrorsClient Always sync_mirror(SyncMirrorRequest) -> SyncMirrorResponse;
     /// Returns one page of mirrors.

@@ -68,6 +68,14 @@ panels:
         sum by (alertname, severity) (ALERTS{alertname=~"Kontiki.+", alertstate="firing", namespace=~"$namespace|"})
         or on () label_replace(
         0 * count(kontiki_node_ready{@}), "alertname", "None, or the rules are not loaded", "", "")
+  - title: Findings
+    unit: short
+    empty: None
+    about: >-
+      Objects that need attention, with the number of affected messages or records. Should be empty.
+      `kontiki diagnose` names their consumers and the next step.
+    queries: {"{{name}}: {{kind}}": 'topk(10, max by (kind, name) (kontiki_broker_finding{@}))'}
+    runbook: waiting-messages
   - title: Requests
     unit: reqps
     about: Completed client requests by outcome. Most should be ok. docs/errors.md describes the other outcomes.
@@ -120,6 +128,19 @@ panels:
     about: Messages moved to dead-letter queues, by source queue. Should be 0.
     queries: {"{{queue}}": 'topk(5, sum by (queue) (rate(kontiki_broker_queue_dead_letters_total{@}[@])))'}
     runbook: dead-letters
+  - title: Dropped messages
+    unit: mps
+    about: >-
+      Messages that a queue removed without processing or dead-lettering them: expired, rejected, or over a
+      limit. Should be 0.
+    queries:
+      "{{queue}}": 'topk(5, max by (queue) (rate(kontiki_broker_queue_messages_dropped_total{@}[@])))'
+    runbook: dead-letters
+  - title: Consumer group lag (records)
+    unit: short
+    about: Records that a consumer group has not committed, for the 5 groups with the most. Should not keep growing.
+    queries: {"{{group}}": 'topk(5, max by (group) (kontiki_broker_group_behind_records{@}))'}
+    runbook: consumers-behind
   - title: Subscription lag (time)
     unit: s
     about: Age of the oldest record that a durable subscription has not acknowledged. Should be a few seconds at most.

@@ -113,6 +113,14 @@ panels:
     about: Messages moved to dead-letter queues, by source queue. Should be 0.
     queries: {"{{queue}}": 'topk(10, sum by (queue) (rate(kontiki_broker_queue_dead_letters_total{@}[@])))'}
     runbook: dead-letters
+  - title: Dropped messages
+    unit: mps
+    about: >-
+      Messages that a queue removed without processing or dead-lettering them: expired, rejected, or over a
+      limit. Should be 0.
+    queries:
+      "{{queue}}": 'topk(10, max by (queue) (rate(kontiki_broker_queue_messages_dropped_total{@}[@])))'
+    runbook: dead-letters
   - title: Redrives
     unit: mps
     about: >-

@@ -299,10 +299,12 @@ groups:
           summary: The certificate of node {{ or $labels.pod $labels.instance }} expires within 3 days
           runbook_url: docs/runbooks/certificate.md
 
+  # kontiki_broker_finding has the findings of the console and of `kontiki diagnose`. A range of three
+  # minutes covers the time that a restarted node needs to find them again.
   - name: kontiki-queues
     rules:
       # Old messages are normal in dead-letter queues, which have no consumers, and in queues where
-      # most messages are scheduled.
+      # most messages are scheduled. The value 0 marks a finding.
       - alert: KontikiQueueOld
         expr: |
           max without (instance, pod) (
@@ -310,19 +312,29 @@ groups:
               and kontiki_broker_queue_consumers > 0
               and kontiki_broker_queue_available > kontiki_broker_queue_scheduled
           )
+            or max without (instance, pod, name, kind) (label_replace(
+              max_over_time(kontiki_broker_finding{kind=~"stalled|failing|poison|hung_consumer|breaker|queue_behind"}[3m]),
+              "queue", "$1", "name", "(.+)"
+            )) * 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The oldest message in queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old
+          summary: >-
+            {{ if $value }}The oldest message in queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old{{ else -}}
+            The consumers of queue {{ $labels.queue }} hang, fail or fall behind{{ end }}
           runbook_url: docs/runbooks/waiting-messages.md
 
-      # Only for queues that had consumers within the last day. Other queues, such as dead-letter
-      # queues, need no consumers.
+      # For queues that had consumers within the last day, or have the finding. Other queues, such as
+      # dead-letter queues, need no consumers.
       - alert: KontikiQueueWithoutConsumers
         expr: |
           max without (instance, pod) (kontiki_broker_queue_available) > 0
             and max without (instance, pod) (kontiki_broker_queue_consumers) == 0
             and max without (instance, pod) (max_over_time(kontiki_broker_queue_consumers[1d])) > 0
+            or max without (instance, pod, name, kind) (label_replace(
+              max_over_time(kontiki_broker_finding{kind="no_consumer"}[3m]),
+              "queue", "$1", "name", "(.+)"
+            ))
         for: 15m
         labels: {severity: info}
         annotations:
@@ -330,20 +342,39 @@ groups:
           runbook_url: docs/runbooks/waiting-messages.md
 
       # Fires only if dead-lettering continues or is blocked for more than 15 minutes, not for a single message.
+      # Dropped messages are lost, so any drop fires it, with the label kind="dropping".
       - alert: KontikiDeadLetters
         expr: |
           sum without (instance, pod) (increase(kontiki_broker_queue_dead_letters_total[15m])) > 0
             or max without (instance, pod) (kontiki_broker_queue_parked) > 0
+            or max without (instance, pod, name, kind) (label_replace(
+              max_over_time(kontiki_broker_finding{kind="stuck"}[3m]),
+              "queue", "$1", "name", "(.+)"
+            ))
+            or max without (instance, pod, name) (label_replace(
+              max_over_time(kontiki_broker_finding{kind="dropping"}[30m]),
+              "queue", "$1", "name", "(.+)"
+            ))
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Messages in queue {{ $labels.queue }} are being dead-lettered continuously, or wait for their target
+          summary: >-
+            {{ if $labels.kind }}Queue {{ $labels.queue }} has dropped {{ $value }} messages{{ else -}}
+            Messages in queue {{ $labels.queue }} are being dead-lettered continuously, or wait for their target{{ end }}
           runbook_url: docs/runbooks/dead-letters.md
 
       - alert: KontikiConsumersBehind
         expr: |
           max without (instance, pod) (kontiki_broker_subscription_behind_seconds) > 3600
             or max without (instance, pod) (kontiki_broker_group_behind_seconds) > 3600
+            or max without (instance, pod, name, kind) (label_replace(
+              max_over_time(kontiki_broker_finding{kind=~"group_stopped|group_stalled|group_behind"}[3m]),
+              "group", "$1", "name", "(.+)"
+            )) * 0
+            or max without (instance, pod, name, kind) (label_replace(
+              max_over_time(kontiki_broker_finding{kind="subscription"}[3m]),
+              "subscription", "$1", "name", "(.+)"
+            )) * 0
             or min without (instance, pod) (
               (kontiki_link_behind_seconds > bool kontiki_link_behind_limit_seconds) + kontiki_link_problems
             ) > 0
@@ -355,7 +386,7 @@ groups:
           summary: >-
             {{ if or $labels.subscription $labels.group -}}
             {{ with $labels.subscription }}Subscription {{ . }}{{ else }}Group {{ $labels.group }}{{ end }}
-            is {{ $value | humanizeDuration }} behind
+            is {{ with $value }}{{ . | humanizeDuration }} {{ end }}behind
             {{- else }}{{ with $labels.link }}Link {{ . }}{{ else }}A link{{ end }} is behind, failing or stopped{{ end }}
           runbook_url: docs/runbooks/consumers-behind.md
 

@@ -28,6 +28,9 @@ spec:
     {{- with .Values.networkPolicy.monitoring }}
     - to: {{- toYaml . | nindent 8 }}
     {{- end }}
+    {{- with .Values.networkPolicy.egress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
   {{- else }}
   policyTypes: [Ingress]
   {{- end }}

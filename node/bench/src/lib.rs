@@ -335,6 +335,11 @@ fn parse_ms(text: &str) -> Result<u64, String> {
     parse_quantity(Unit::Time, text)
 }
 
+/// Parses a number of seconds, or a duration with a unit, which is rounded up to seconds.
+fn parse_seconds(text: &str) -> Result<u64, String> {
+    text.parse().or_else(|_| parse_ms(text).map(|ms| ms.div_ceil(1_000)))
+}
+
 fn parse_quantity<T: TryFrom<i64>>(unit: Unit, text: &str) -> Result<T, String> {
     let parsed = unit.parse(text).and_then(|number| T::try_from(number).ok());
     parsed.ok_or_else(|| format!("expected {}", unit.examples()))

@@ -23,8 +23,9 @@ pub struct PartitionsArgs {
     /// acknowledged.
     #[arg(long)]
     queues: bool,
-    /// Time to measure the idle cluster, in seconds.
-    #[arg(long)]
+    /// Time to measure the idle cluster, such as 30s.
+    #[arg(long = "duration", alias = "seconds", value_name = "DURATION")]
+    #[arg(value_parser = crate::parse_seconds)]
     seconds: Option<u64>,
 }
 

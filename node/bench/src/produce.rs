@@ -28,9 +28,9 @@ pub struct ProduceArgs {
     /// Number of partitions, written to in round-robin order.
     #[arg(long, default_value_t = 1)]
     partitions: u32,
-    /// Maximum time that the producer waits to fill a batch, in milliseconds or with a unit such as
-    /// 5ms.
-    #[arg(long, value_parser = crate::parse_ms)]
+    /// Maximum time that the producer waits to fill a batch, such as 5ms.
+    #[arg(long = "linger", alias = "linger-ms", value_name = "DURATION")]
+    #[arg(value_parser = crate::parse_ms)]
     linger_ms: Option<u64>,
 }
 

@@ -48,9 +48,10 @@ pub struct QueueArgs {
     /// Number of messages to enqueue as a backlog before the measurement starts.
     #[arg(long, default_value_t = 0)]
     depth: u64,
-    /// Schedule all messages for delivery this many seconds after the start. Sending must finish by
-    /// then, and latencies are measured from then.
+    /// Schedule all messages for delivery this long after the start, such as 90s. Sending must
+    /// finish by then, and latencies are measured from then.
     #[arg(long, conflicts_with_all = ["rate", "depth"])]
+    #[arg(value_name = "DURATION", value_parser = crate::parse_seconds)]
     due_in: Option<u64>,
     /// The queue's setting `track_ms`.
     #[arg(skip)]

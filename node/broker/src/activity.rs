@@ -4,25 +4,29 @@
 //! * `groups`: the lag of consumer groups
 //! * [`history`]: a day of these statistics
 //! * `local`: one node's report
+//! * `progress`: for how long groups have not advanced
 //! * `sample`: the reports of all nodes at one point in time
 //! * `sampler`: takes samples, but only while clients request statistics
 //!
-//! Memory: about 300 bytes per topic, queue, subscription and group, and 24 bytes per committed
+//! Memory: about 400 bytes per topic, queue, subscription and group, and 24 bytes per committed
 //! offset, while sampling runs.
 
 mod dead_letters;
 mod groups;
 pub mod history;
 mod local;
+mod progress;
 mod sample;
 mod sampler;
 
 use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, PoisonError};
 
-use kontiki_queues::BreakerState;
+use kontiki_queues::{BreakerState, Outcomes, QueueSettings};
 use kontiki_shards::NameFilter;
 use kontiki_state::catalog::{Catalog, Cluster, Topic};
+use kontiki_transactions::inspection::Oldest;
+use tokio::time::Instant;
 
 pub use self::groups::{GroupActivity, TopicLag};
 pub(crate) use self::local::stream_report;
@@ -73,6 +77,9 @@ pub struct QueueActivity {
     pub stats: Option<QueueStats>,
     /// Throughput; `None` until the counters have been read twice.
     pub flow: Option<Throughput>,
+    /// The outcomes of recent deliveries, if the queue's leader reported them.
+    pub(crate) outcomes: Outcomes,
+    pub(crate) settings: Arc<QueueSettings>,
 }
 
 impl QueueActivity {
@@ -122,6 +129,7 @@ pub struct SubscriptionActivity {
     pub attached: Option<u32>,
     /// Whether the cluster copies the records to a queue, so that no consumer connects.
     pub is_feed: bool,
+    pub(crate) delay: progress::Delay,
 }
 
 /// Statistics of all topics, queues, durable subscriptions and consumer groups in the cluster.
@@ -141,6 +149,10 @@ pub struct Activity {
     pub unresponsive: Vec<u32>,
     /// The time at which the statistics were collected, in milliseconds since 1970.
     pub time_ms: i64,
+    /// When their collection began.
+    pub(crate) sampled_at: Option<Instant>,
+    /// The oldest unfinished transactions.
+    pub(crate) transactions: Oldest,
 }
 
 /// Cluster statistics, limited to the objects that a client is allowed to see.
@@ -155,9 +167,41 @@ pub struct VisibleActivity {
     pub(crate) groups: NameFilter,
     /// The visible groups that read hidden topics, without those topics. Computed on first use.
     pub(crate) redacted: OnceLock<HashMap<String, GroupActivity>>,
+    pub(crate) transactions: NameFilter,
 }
 
 impl VisibleActivity {
+    fn unrestricted(all: Arc<Activity>) -> Self {
+        let [topics, queues, subscriptions, groups, transactions] =
+            [(); 5].map(|()| NameFilter::all());
+        let (redacted_subscriptions, redacted) = Default::default();
+        Self {
+            all,
+            topics,
+            queues,
+            subscriptions,
+            redacted_subscriptions,
+            groups,
+            redacted,
+            transactions,
+        }
+    }
+
+    /// Whether all figures that findings depend on are known.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        // Like a rate, the progress of transfers is unknown until the second sample.
+        let is_known = |queue: &QueueActivity| {
+            queue.stats.is_some_and(|stats| stats.moving == 0 || queue.flow.is_some())
+        };
+        self.unresponsive().is_empty()
+            && self.has_all_groups()
+            && self.all.transactions.unavailable.is_empty()
+            && !self.groups().any(GroupActivity::is_undecided)
+            && self.queues().all(is_known)
+            && self.groups().all(|group| group.lag.is_some() || group.topics.is_empty())
+    }
+
     /// Returns the topics that the client is allowed to see, sorted by name. Queues are not
     /// included.
     pub fn topics(&self) -> impl Iterator<Item = &TopicActivity> {
@@ -211,7 +255,9 @@ impl Activity {
     /// Rates are computed from the change since `before`.
     fn from_sample(services: &Services, now: &Sample, before: Option<&Sample>) -> Self {
         let (time_ms, unresponsive) = (services.node.time_ms(), now.unresponsive.clone());
-        let mut activity = Self { time_ms, unresponsive, ..Self::default() };
+        let (sampled_at, transactions) = (Some(now.at), now.transactions.clone());
+        let mut activity =
+            Self { time_ms, unresponsive, sampled_at, transactions, ..Self::default() };
         let flows = now.flows(before);
         let mut settings_by_queue = Vec::new();
         let mut add = |topic: &Topic| {
@@ -234,6 +280,8 @@ impl Activity {
                 is_retry,
                 stats,
                 flow,
+                outcomes: now.outcomes(topic.topic.0),
+                settings: Arc::clone(settings),
             });
         };
         let mut after = String::new();
@@ -246,7 +294,7 @@ impl Activity {
             after = last;
         }
         dead_letters::classify(&services.node, &mut activity.queues, &settings_by_queue);
-        activity.groups = groups::from_sample(&services.node, now, &flows);
+        activity.groups = groups::from_sample(services, now, &flows);
         let shards = services.node.catalog.read(|it| it.cluster().map(Cluster::hashed_shards));
         activity.has_all_groups =
             shards.is_some_and(|count| (1..=count).all(|shard| now.has_groups_of(shard)));
@@ -257,9 +305,14 @@ impl Activity {
                 lag: now.lag(row.id.0),
                 attached: now.attached(&row.name),
                 is_feed: row.feed.is_some(),
+                delay: progress::Delay::default(),
             });
             all.collect()
         });
+        let mut progress = services.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        for one in &mut activity.subscriptions {
+            one.delay = progress.observe_subscription(one, now.at);
+        }
         activity
     }
 }

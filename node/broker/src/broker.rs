@@ -177,7 +177,6 @@ impl Broker {
         let topics = Arc::new(Topics::new(&node));
         let log = Log::new(&node, &topics);
         let queues = Queues::new(&node, &topics, &events);
-        let backups = Backups::new(&node);
         let groups = Groups::new(&node, &log);
         let stores = kontiki_events::Events::new(&node, &topics);
         let lookups = Lookups::new(&node, &groups);
@@ -185,8 +184,8 @@ impl Broker {
         let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);
         let feeds = Feeds::new(&node, &log, &queues, &transactions);
         let schemas = Schemas::new(&node);
-        let sampler = Sampler::default();
         let services = Arc::new(Services {
+            backups: Backups::new(&node),
             node,
             connections: OnceLock::new(),
             topics,
@@ -199,8 +198,9 @@ impl Broker {
             tracking,
             feeds,
             schemas,
-            backups,
-            sampler,
+            sampler: Sampler::default(),
+            clients: Default::default(),
+            findings: Default::default(),
         });
         services.node.attach(Arc::downgrade(&services) as _);
         services.node.attach_validator(Arc::downgrade(&services.schemas) as _);
@@ -366,6 +366,7 @@ impl Broker {
         self.auth.register(registry);
         registry.register_collector(Box::new(queues.gauges()));
         registry.register_collector(groups.gauges());
+        registry.register_collector(Box::new(self.services.findings.clone()));
         registry.register_collector(self.services.schemas.gauges());
         log.collectors().into_iter().for_each(|collector| registry.register_collector(collector));
         registry.register_collector(Box::new(self.cluster.metrics()));

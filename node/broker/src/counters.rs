@@ -104,9 +104,9 @@ verbs! {
     Send "send" [Write Queue] [],
     Receive "receive" [Read Queue] [],
     Settle "settle" [Read Queue] [],
-    Peek "peek" [Read Queue] [],
-    ScanQueue "scan_queue" [Read Queue] [],
-    SummarizeQueue "summarize_queue" [Read Queue] [],
+    Peek "peek" [Browse Queue] [],
+    ScanQueue "scan_queue" [Browse Queue] [],
+    SummarizeQueue "summarize_queue" [Browse Queue] [],
     DeleteMessages "delete_messages" [Delete Queue] ["queue"],
     SkipDamagedMessages "skip_damaged_messages" [Delete Queue] ["queue"],
     Redrive "redrive" [Read Queue] ["queue"],
@@ -190,9 +190,11 @@ verbs! {
     ListRoles "list_roles" [Describe Access] [],
     AddRule "add_rule" [Alter Access] ["rule"],
     DeleteRule "delete_rule" [Alter Access] ["rule"],
+    ReadDefinitions "read_definitions" [Alter Access] [],
     ListRules "list_rules" [Describe Access] [],
     Overview "overview" [] [],
     Activity "activity" [] [],
+    Diagnose "diagnose" [] [],
 }
 
 impl Verb {

@@ -16,6 +16,7 @@
 //! * [`access`]: authentication and authorization
 //! * [`backup`]: backup of all shards, and restore into a new cluster
 //! * [`activity`]: cluster-wide statistics for the console
+//! * [`diagnosis`]: the objects that need attention
 //! * [`connections`]: the client connections of all nodes
 //! * [`limits`]: warnings before a limit stops producers
 //! * [`headers`]: reserved headers, and the properties that all protocols share
@@ -27,6 +28,7 @@ pub mod activity;
 mod broker;
 pub mod connections;
 mod counters;
+pub mod diagnosis;
 mod gateways;
 pub mod headers;
 mod history;
@@ -72,4 +74,4 @@ pub use kontiki_transactions::feeds;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};
 pub use self::peer::PeerService;
-pub use self::session::{Destination, HIDDEN, Listener, Protocol, Publisher, Session};
+pub use self::session::{Destination, HIDDEN, Listener, Operation, Protocol, Publisher, Session};

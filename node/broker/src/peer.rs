@@ -183,8 +183,13 @@ impl Peer for PeerService {
 
     async fn activity(
         &self,
-        _: Request<ActivityRequest>,
+        request: Request<ActivityRequest>,
     ) -> Result<Response<Self::ActivityStream>, Status> {
+        let objects = request.into_inner().clients_of;
+        if !objects.is_empty() {
+            let parts = crate::diagnosis::report_clients(self.0.services.clone(), objects);
+            return Ok(Response::new(Box::pin(parts.map(Ok))));
+        }
         let parts = ReceiverStream::new(activity::stream_report(&self.0.services));
         Ok(Response::new(Box::pin(parts.map(Ok))))
     }

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use crate::activity::Sampler;
 use crate::connections::ConnectionRegistry;
+use crate::diagnosis::{LatestFindings, RecentClients};
 
 /// The services of one node, shared by all sessions.
 pub(crate) struct Services {
@@ -41,6 +42,8 @@ pub(crate) struct Services {
     pub(crate) schemas: Arc<Schemas>,
     pub(crate) backups: Backups,
     pub(crate) sampler: Sampler,
+    pub(crate) clients: RecentClients,
+    pub(crate) findings: LatestFindings,
 }
 
 impl ReadHandler for Services {

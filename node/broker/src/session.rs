@@ -25,6 +25,9 @@
 //! | `kafka_access` | Kafka's ACLs, SCRAM credentials and client quotas |
 //! | `kafka_configs` | Kafka's configs of groups and brokers |
 //! | `backup` | backup, restore and standby |
+//! | `definitions` | the definitions of all objects |
+//! | `diagnosis` | findings, and the consumers of a queue |
+//! | `operations` | the operations that a user interface may offer |
 //! | `mirrors` | copies of Kafka topics and their offsets |
 //! | `activity`, `history` | statistics that the console polls |
 //!
@@ -42,6 +45,8 @@ mod caller;
 mod cluster;
 mod connections;
 mod conversion;
+mod definitions;
+mod diagnosis;
 mod events;
 mod exchanges;
 mod feeds;
@@ -55,6 +60,7 @@ mod log;
 mod lookups;
 mod mirrors;
 mod moves;
+mod operations;
 mod queues;
 mod redaction;
 mod replies;
@@ -68,6 +74,7 @@ mod topology;
 mod tracking;
 mod transactions;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,6 +91,7 @@ use crate::services::Services;
 
 use self::caller::Caller;
 pub use self::exchanges::Publisher;
+pub use self::operations::Operation;
 pub use self::redaction::HIDDEN;
 pub use self::routes::Destination;
 
@@ -163,6 +171,7 @@ pub struct Session {
     cluster: Cluster,
     listener: Listener,
     caller: Caller,
+    address: Option<SocketAddr>,
 }
 
 impl Session {
@@ -179,7 +188,20 @@ impl Session {
             cluster: broker.cluster.clone(),
             listener,
             caller,
+            address: None,
         }
+    }
+
+    /// Sets the address of the client's connection, by which findings name it.
+    #[must_use]
+    pub fn with_address(self, address: Option<SocketAddr>) -> Self {
+        Self { address, ..self }
+    }
+
+    /// Returns the address of the client's connection, if known.
+    #[must_use]
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.address
     }
 
     /// Returns a session of the same client over another protocol.

@@ -9,11 +9,12 @@ use clap::{Args, Parser, Subcommand};
 use crate::commands::{self, ClientCommand, GlobalArgs, Globals, Output};
 use crate::config::{self, Config, ConfigError, Layer};
 use crate::exit::{self, Failure};
+use crate::invocation::Invocation;
 use crate::{dev, server};
 
 /// Kontiki, a replicated log and message queue: server, development cluster and client commands
 #[derive(Debug, Parser)]
-#[command(name = "kontiki", version, propagate_version = true, max_term_width = 100)]
+#[command(name = "kontiki", version, max_term_width = 100)]
 #[command(after_long_help = exit::COMMANDS)]
 pub struct Cli {
     /// Flags shared by all client commands.
@@ -41,6 +42,11 @@ pub enum Command {
     /// Client commands.
     #[command(flatten)]
     Client(ClientCommand),
+    /// Manage profiles, which store a cluster's address, TLS settings and credentials under a name
+    ///
+    /// They are stored in ~/.config/kontiki/profiles.toml, or in KONTIKI_PROFILES_FILE.
+    #[command(subcommand)]
+    Profile(commands::ProfileCommand),
     /// Make a backup from the data directories of stopped nodes, without changing them
     ///
     /// Use it if a cluster has lost its quorum permanently, or a shard panics at every start. The
@@ -56,7 +62,7 @@ pub enum Command {
     ///
     /// Runs the separate program `kontiki-sim`, which `make sim` builds. See `kontiki sim --help`
     /// for its commands.
-    #[command(disable_help_flag = true, disable_version_flag = true)]
+    #[command(disable_help_flag = true)]
     Sim(commands::SimArgs),
     /// Print or check the configuration of a node
     #[command(subcommand)]
@@ -261,12 +267,13 @@ fn node_id_from_name(name: &str) -> Result<String, ConfigError> {
 ///
 /// # Errors
 /// The command failed. The error includes the exit status.
-pub fn run(cli: Cli) -> Result<(), Failure> {
+pub fn run(cli: Cli, invocation: &Invocation) -> Result<(), Failure> {
     let globals = Globals::from(cli.globals);
     match cli.command {
         Command::Server(args) => server::run(args),
         Command::Dev(args) => dev::run(args),
-        Command::Client(command) => block_on_command(commands::run(command, &globals)),
+        Command::Client(command) => block_on_command(commands::run(command, globals, invocation)),
+        Command::Profile(command) => Ok(commands::manage_profiles(command, globals, invocation)?),
         Command::Recover(args) => block_on_command(commands::recover(args, &globals)),
         Command::Key(command) => Ok(commands::manage_keys(command, &globals)?),
         Command::Bench(args) => {

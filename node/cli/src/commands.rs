@@ -1,15 +1,19 @@
 //! Client commands for topics, queues, exchanges, subscriptions, groups, transactions, access and
-//! the cluster. They use the client library and share only the parsing of durations and sizes with
+//! the cluster. They use the client library and share only the formats of settings and schemas with
 //! the server. `sim` is the exception: it runs the separate simulation program.
 //!
 //! The top-level parser flattens [`GlobalArgs`] and [`ClientCommand`] into its own arguments and
 //! calls [`run`].
 
 mod access;
+mod apply;
 mod backup;
+mod bodies;
 mod cluster;
+mod confirmation;
 mod consume;
 mod conversion;
+mod diagnose;
 pub mod discovery;
 mod error;
 mod event;
@@ -25,6 +29,7 @@ mod moves;
 mod output;
 mod position;
 mod produce;
+mod profile;
 mod publish;
 mod queue;
 mod raw_json;
@@ -41,10 +46,13 @@ mod transaction;
 
 use clap::Subcommand;
 
+use crate::invocation::Invocation;
+
 pub use error::CommandError;
 pub use globals::{GlobalArgs, Globals, Output, bytes};
 pub use key::{KeyCommand, run as manage_keys};
 pub use output::print;
+pub use profile::{ProfileCommand, run as manage_profiles};
 pub use recover::{RecoverArgs, run as recover};
 pub use sim::{SimArgs, run as simulate};
 
@@ -92,6 +100,10 @@ pub enum ClientCommand {
     Event(event::EventArgs),
     /// Show what happened to a message, record or event
     Where(tracking::WhereArgs),
+    Apply(apply::ApplyArgs),
+    Export(apply::ExportArgs),
+    /// Show the queues, groups, subscriptions and transactions that need attention
+    Diagnose(diagnose::DiagnoseArgs),
     /// Inspect and manage the cluster's nodes and shards
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -120,8 +132,18 @@ pub enum ClientCommand {
 ///
 /// # Errors
 /// The command was rejected or failed. The error includes the exit status.
-pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), CommandError> {
-    let mut globals = globals.clone();
+pub async fn run(
+    command: ClientCommand,
+    globals: Globals,
+    invocation: &Invocation,
+) -> Result<(), CommandError> {
+    let mut globals = profile::select(globals, invocation)?;
+    if invocation.has("--password-file") && !globals.security.has_user() {
+        output::notice("warning: --password-file has no effect without --user");
+    }
+    if let Some(effect) = invocation.destructive_effect() {
+        globals.confirm(effect)?;
+    }
     if globals.bootstrap.is_empty() {
         globals.bootstrap = discovery::addresses(discovery::BASE_PORT).await;
     }
@@ -144,6 +166,9 @@ pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), Comman
         ClientCommand::Transaction(command) => Box::pin(transaction::run(command, globals)).await,
         ClientCommand::Event(args) => Box::pin(event::run(args, globals)).await,
         ClientCommand::Where(args) => Box::pin(tracking::run(args, globals)).await,
+        ClientCommand::Apply(args) => Box::pin(apply::run(args, globals)).await,
+        ClientCommand::Export(args) => Box::pin(apply::export(args, globals)).await,
+        ClientCommand::Diagnose(args) => Box::pin(diagnose::run(args, globals)).await,
         ClientCommand::Cluster(command) => Box::pin(cluster::run(command, globals)).await,
         ClientCommand::User(command) => Box::pin(access::user(command, globals)).await,
         ClientCommand::Role(command) => Box::pin(access::role(command, globals)).await,

@@ -18,9 +18,9 @@ pub const COMMANDS: &str = "Exit status of client commands:
    1  general error, such as an internal or I/O error
    2  invalid arguments or input
    3  resource not found
-   4  conflict with the current state (such as a name in use), or permission denied
+   4  conflict with the current state (such as a name in use), permission denied, or not confirmed
    5  cluster unavailable, or timed out
-   6  `kontiki recover` wrote a backup that may lack acknowledged writes
+   6  incomplete result: the backup of `recover` may lack writes, or `diagnose` lacks figures
 See `kontiki help server` for the exit statuses of a server.";
 
 impl From<crate::commands::CommandError> for Failure {

@@ -5,20 +5,24 @@ mod cli;
 mod commands;
 mod dev;
 mod exit;
+mod invocation;
 mod server;
 
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use clap::Parser as _;
 use kontiki_server::{config, profile};
 use kontiki_text as text;
 
 /// Parses the command line, runs the command and returns its exit status.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli = cli::Cli::parse();
-    match cli::run(cli) {
+    let words = Vec::from_iter(std::env::args_os());
+    let (cli, invocation) = invocation::parse(&words).unwrap_or_else(|error| error.exit());
+    for warning in &invocation.warnings {
+        let _ = writeln!(std::io::stderr(), "kontiki: warning: {warning}");
+    }
+    match cli::run(cli, &invocation) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             let message = kontiki_text::escape_multiline(failure.to_string());

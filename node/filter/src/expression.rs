@@ -33,6 +33,7 @@ mod tests;
 use crate::cost::Budget;
 use crate::error::{EvaluationError, FilterError};
 use crate::message::Message;
+use crate::search::Search;
 
 use node::Node;
 
@@ -42,6 +43,10 @@ pub(crate) struct Expression {
     root: Node,
     /// Maximum number of comprehension variables that are live at the same time.
     slots: usize,
+    /// The offset of a call of `search` in the source text, if there is one.
+    pub(crate) search_at: Option<usize>,
+    /// Whether the expression uses the variable `body`.
+    pub(crate) reads_body: bool,
 }
 
 impl Expression {
@@ -49,6 +54,16 @@ impl Expression {
     pub(crate) fn compile(text: &str) -> Result<Self, FilterError> {
         scan::check(text)?;
         compile::compile(text)
+    }
+
+    /// Returns an expression that only searches for a text.
+    pub(crate) fn search(text: &str) -> Result<Self, String> {
+        Ok(Self {
+            root: Node::Search(Search::compile(text)?),
+            slots: 0,
+            search_at: Some(0),
+            reads_body: false,
+        })
     }
 
     /// Returns whether `message` matches the expression.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::cost::Budget;
-use crate::error::{EvaluationError, FilterError};
+use crate::error::{EvaluationError, FilterError, Position};
 use crate::expression::Expression;
 use crate::message::Message;
 use crate::policy::Policy;
@@ -83,8 +83,52 @@ impl Filter {
     /// Fails if `text` has a syntax error, uses an unknown variable or function, or exceeds one of
     /// the [`limits`](crate::limits). The error includes the position in `text`.
     pub fn cel(text: &str) -> Result<Self, FilterError> {
-        let program = Program::Cel(Expression::compile(text)?);
-        Ok(Self { compiled: Arc::new(Compiled { text: text.to_owned(), program }) })
+        let expression = Expression::compile(text)?;
+        // Stored filters must compile on older nodes too.
+        if let Some(at) = expression.search_at {
+            let problem = "search() is only for browsing and redrives: use contains()".to_owned();
+            return Err(FilterError::expression(text, Position::at_offset(text, at), problem));
+        }
+        Ok(Self::of_expression(text.to_owned(), expression))
+    }
+
+    /// Like [`cel`](Self::cel), with the further function [`search("text")`](Self::search).
+    ///
+    /// # Errors
+    ///
+    /// As [`cel`](Self::cel).
+    pub fn cel_for_scan(text: &str) -> Result<Self, FilterError> {
+        Ok(Self::of_expression(text.to_owned(), Expression::compile(text)?))
+    }
+
+    /// Returns a filter that matches if the key, a header's value or the body contains `text`, in
+    /// any case, and also with the escapes of JSON.
+    ///
+    /// # Errors
+    ///
+    /// The text exceeds [`SEARCH_CHARS_MAX`](crate::limits::SEARCH_CHARS_MAX).
+    pub fn search(text: &str) -> Result<Self, String> {
+        let expression = Expression::search(text)?;
+        Ok(Self::of_expression(format!("search({})", serde_json::Value::from(text)), expression))
+    }
+
+    fn of_expression(text: String, expression: Expression) -> Self {
+        Self { compiled: Arc::new(Compiled { text, program: Program::Cel(expression) }) }
+    }
+
+    /// Whether the result can depend on the body.
+    #[must_use]
+    pub fn reads_body(&self) -> bool {
+        match &self.compiled.program {
+            Program::Cel(expression) => expression.reads_body || self.has_search(),
+            Program::Policy(_, scope) => *scope == Scope::Body,
+        }
+    }
+
+    /// Whether the filter contains a text search.
+    #[must_use]
+    pub fn has_search(&self) -> bool {
+        matches!(&self.compiled.program, Program::Cel(it) if it.search_at.is_some())
     }
 
     /// Compiles a filter policy (<https://docs.aws.amazon.com/sns/latest/dg/sns-subscription-filter-policies.html>).

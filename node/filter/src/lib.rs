@@ -6,6 +6,7 @@
 //! | [`message`](Message) | the borrowed view of a message that filters read |
 //! | [`expression`](Filter::cel) | CEL: limit checks, compilation, evaluation |
 //! | [`policy`](Filter::policy) | filter policies in the JSON format of Amazon SNS |
+//! | [`search`](Filter::search) | plain text search, for scans |
 //! | [`limits`] | all limits, with their units |
 //! | [`error`](FilterError) | compilation and evaluation errors |
 //!
@@ -44,6 +45,7 @@ pub mod limits;
 mod message;
 mod number;
 mod policy;
+mod search;
 
 #[cfg(test)]
 mod tests;

@@ -17,6 +17,9 @@ pub const COMPREHENSION_DEPTH_MAX: usize = 2;
 /// Maximum memory of the compiled regular expression of a `matches` call, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 256 * 1024;
 
+/// Maximum length of a search text, in characters.
+pub const SEARCH_CHARS_MAX: usize = 200;
+
 /// Maximum length of a filter policy, in bytes.
 pub const POLICY_BYTES_MAX: usize = 64 * 1024;
 

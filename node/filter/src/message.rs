@@ -86,6 +86,8 @@ pub struct Meta<'a> {
 pub struct Message<'a> {
     headers: &'a dyn Headers,
     key: Option<&'a [u8]>,
+    decoded_key: Option<&'a [u8]>,
+    pub(crate) is_undecodable: bool,
     body: &'a [u8],
     meta: Meta<'a>,
     json: OnceCell<ParsedBody>,
@@ -101,7 +103,36 @@ impl<'a> Message<'a> {
         body: &'a [u8],
         meta: Meta<'a>,
     ) -> Self {
-        Self { headers, key, body, meta, json: OnceCell::new(), header_stats: OnceCell::new() }
+        Self {
+            headers,
+            key,
+            decoded_key: None,
+            is_undecodable: false,
+            body,
+            meta,
+            json: OnceCell::new(),
+            header_stats: OnceCell::new(),
+        }
+    }
+
+    /// Sets the form of the key that a text search examines. Expressions see the stored key.
+    #[must_use]
+    pub fn with_decoded_key(self, decoded_key: Option<&'a [u8]>) -> Self {
+        Self { decoded_key, ..self }
+    }
+
+    /// Marks a body that has a schema but was not decoded. A search that finds nothing then fails,
+    /// so that its negation does not select the message.
+    #[must_use]
+    pub fn with_undecodable_body(self, is_undecodable: bool) -> Self {
+        Self { is_undecodable, ..self }
+    }
+
+    /// Visits the parts that a text search examines.
+    pub(crate) fn visit_contents(&self, visitor: &mut dyn FnMut(&[u8])) {
+        visitor(self.decoded_key.or(self.key).unwrap_or_default());
+        self.headers.visit(&mut |_, value| visitor(value));
+        visitor(self.body);
     }
 
     /// Returns the number of headers and the total length of their names, from which the cost of a

@@ -9,28 +9,30 @@ mod decimal;
 mod decode;
 mod defaults;
 mod document;
+mod encode;
 mod inline;
 mod parse;
 #[cfg(test)]
 mod tests;
 mod types;
 
-use self::decimal::Scales;
+use self::decimal::Decimals;
 use self::document::Value;
 pub use self::inline::inline_avro;
 use self::types::{Id, Type, Types};
-use crate::binary::Output;
+use crate::binary::{JsonForm, Output};
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation};
+use crate::source::Source;
 
 /// A parsed Avro schema.
 #[derive(Debug)]
 pub(crate) struct Avro {
     types: Types,
-    scales: Scales,
+    decimals: Decimals,
     root: Id,
     canonical: String,
-    /// The first invalid default. Nodes never use the values of defaults.
+    /// The first invalid default.
     default_error: Option<SchemaError>,
     is_portable: bool,
 }
@@ -60,8 +62,8 @@ impl Avro {
         let canonical = canonical::text(&document, false);
         let default_error = parser.check_defaults().err().map(invalid);
         let is_portable = !parser.has_repeats;
-        let (types, scales) = parser.finish();
-        Ok(Self { types, scales, root, canonical, default_error, is_portable })
+        let (types, decimals) = parser.finish();
+        Ok(Self { types, decimals, root, canonical, default_error, is_portable })
     }
 
     /// Whether older releases can parse the canonical text.
@@ -74,7 +76,7 @@ impl Avro {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.types.iter().map(Type::bytes).sum::<usize>() + 48 * self.scales.len()
+        self.types.iter().map(Type::bytes).sum::<usize>() + 48 * self.decimals.len()
     }
 
     pub(crate) fn canonical(&self) -> &str {
@@ -99,17 +101,14 @@ impl Avro {
         decode::read(&self.types, self.root, payload, None, None)
     }
 
-    pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String, Violation> {
-        self.write_json(payload, None)
-    }
-
-    pub(crate) fn to_json_with_decimals(&self, payload: &[u8]) -> Result<String, Violation> {
-        self.write_json(payload, Some(&self.scales))
-    }
-
-    fn write_json(&self, payload: &[u8], scales: Option<&Scales>) -> Result<String, Violation> {
-        let mut output = Output::default();
-        decode::read(&self.types, self.root, payload, Some(&mut output), scales)?;
+    pub(crate) fn to_json(&self, payload: &[u8], form: JsonForm) -> Result<String, Violation> {
+        let mut output = Output::new(form);
+        let decimals = (form != JsonForm::Standard).then_some(&self.decimals);
+        decode::read(&self.types, self.root, payload, Some(&mut output), decimals)?;
         output.finish()
+    }
+
+    pub(crate) fn encode(&self, source: &Source) -> Result<Vec<u8>, Violation> {
+        encode::write(&self.types, &self.decimals, self.root, source)
     }
 }

@@ -77,17 +77,46 @@ pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, Violation> {
     str::from_utf8(bytes).map_err(|_| violation("the string is not valid UTF-8"))
 }
 
+/// Appends an integer in the encoding that [`Input::zigzag`] reads.
+pub(crate) fn write_zigzag(bytes: &mut Vec<u8>, number: i64) {
+    prost::encoding::encode_varint(((number << 1) ^ (number >> 63)).cast_unsigned(), bytes);
+}
+
+/// The way in which Avro and Protobuf values are written as JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JsonForm {
+    /// Protobuf's standard mapping. An Avro decimal is base64, like other bytes.
+    Standard,
+    /// As `Standard`, but an Avro decimal is a string such as `"12.30"`.
+    DecimalStrings,
+    /// For people and filters: decimals and 64-bit integers are numbers, which some parsers round,
+    /// and Protobuf fields without presence appear even if they have their default value.
+    Readable,
+}
+
 /// JSON text under construction. Writes to its vector cannot fail.
-#[derive(Default)]
-pub(crate) struct Output(Vec<u8>);
+pub(crate) struct Output {
+    text: Vec<u8>,
+    pub(crate) form: JsonForm,
+}
 
 impl Output {
+    pub(crate) fn new(form: JsonForm) -> Self {
+        Self { text: Vec::new(), form }
+    }
+
+    /// Writes a number that a double cannot always hold.
+    pub(crate) fn exact_number(&mut self, number: impl Display) {
+        let quote = if self.form == JsonForm::Readable { "" } else { "\"" };
+        self.raw(format_args!("{quote}{number}{quote}"));
+    }
+
     pub(crate) fn raw(&mut self, text: impl Display) {
-        let _ = write!(self.0, "{text}");
+        let _ = write!(self.text, "{text}");
     }
 
     pub(crate) fn string(&mut self, text: &str) {
-        let _ = serde_json::to_writer(&mut self.0, text);
+        let _ = serde_json::to_writer(&mut self.text, text);
     }
 
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
@@ -107,8 +136,8 @@ impl Output {
 
     /// Starts an item of an array.
     pub(crate) fn item(&mut self) {
-        if !matches!(self.0.last(), Some(b'[' | b'{')) {
-            self.0.push(b',');
+        if !matches!(self.text.last(), Some(b'[' | b'{')) {
+            self.text.push(b',');
         }
     }
 
@@ -116,11 +145,11 @@ impl Output {
     pub(crate) fn key(&mut self, name: &str) {
         self.item();
         self.string(name);
-        self.0.push(b':');
+        self.text.push(b':');
     }
 
     pub(crate) fn check_size(&self) -> Result<(), Violation> {
-        if self.0.len() > JSON_BYTES_MAX {
+        if self.text.len() > JSON_BYTES_MAX {
             return Err(violation(format_args!("the JSON form exceeds {JSON_BYTES_MAX} bytes")));
         }
         Ok(())
@@ -128,6 +157,6 @@ impl Output {
 
     pub(crate) fn finish(self) -> Result<String, Violation> {
         self.check_size()?;
-        String::from_utf8(self.0).map_err(violation)
+        String::from_utf8(self.text).map_err(violation)
     }
 }

@@ -26,6 +26,11 @@ pub fn split(value: &[u8]) -> Option<(u32, &[u8])> {
     Some((u32::from_be_bytes(*id), payload))
 }
 
+/// Frames a payload; the reverse of [`split`].
+pub(crate) fn join(id: u32, payload: &[u8]) -> Vec<u8> {
+    [&[MAGIC_ID][..], &id.to_be_bytes(), payload].concat()
+}
+
 /// Parses the value of a [`VALUE_HEADER`] or [`KEY_HEADER`].
 pub fn header_id(header_value: &[u8]) -> Option<HeaderId<'_>> {
     if let Some((id, indexes)) = split(header_value) {

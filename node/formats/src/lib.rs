@@ -9,6 +9,7 @@
 //! | `avro`, `json`, `protobuf` | parsing, compatibility rules and validation of one format |
 //! | `unparsed` | imported schemas that cannot be parsed |
 //! | `binary` | reading the binary data of Avro and Protobuf |
+//! | `source`, `decimal` | the JSON input of their encoders, and exact decimals |
 //! | [`frame`] | the schema id in a record |
 //! | [`convert`] | converters between versions of JSON messages |
 //! | `value`, `text` | JSON messages and JSON text |
@@ -17,6 +18,7 @@
 mod avro;
 mod binary;
 pub mod convert;
+mod decimal;
 mod dependency;
 mod error;
 pub mod frame;
@@ -25,11 +27,13 @@ pub mod limits;
 mod memory;
 mod protobuf;
 mod schema;
+mod source;
 mod text;
 mod unparsed;
 mod value;
 
 pub use avro::inline_avro;
+pub use binary::JsonForm;
 pub use dependency::Dependency;
 pub use error::{Incompatibility, SchemaError, Violation};
 pub use json::BatchBudget;

@@ -2,6 +2,7 @@
 
 mod builtin;
 mod compatibility;
+mod encode;
 mod json;
 mod load;
 mod names;
@@ -26,9 +27,10 @@ use self::load::Loader;
 use self::repair::Repair;
 use self::undeclared::Undeclared;
 use self::validate::Layouts;
-use crate::binary::{Input, violation};
+use crate::binary::{Input, JsonForm, violation};
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation};
+use crate::source::Source;
 
 /// The estimated memory of a definition in a pool, without its names.
 const DEFINITION_BYTES: usize = 1024;
@@ -151,7 +153,7 @@ impl Protobuf {
         self.layouts.validate(self.layouts.select(&mut Input(&[0]))?, payload).map(drop)
     }
 
-    pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String, Violation> {
+    pub(crate) fn to_json(&self, payload: &[u8], form: JsonForm) -> Result<String, Violation> {
         let (descriptor, message, bytes) = self.validated(payload)?;
         if bytes > DECODED_BYTES_MAX {
             return Err(violation(format_args!(
@@ -159,7 +161,12 @@ impl Protobuf {
                  {DECODED_BYTES_MAX}; decode it in the client"
             )));
         }
-        json::convert(descriptor, message)
+        json::convert(descriptor, message, form)
+    }
+
+    /// Returns the message indexes and the message.
+    pub(crate) fn encode(&self, source: &Source, name: Option<&str>) -> Result<Vec<u8>, Violation> {
+        encode::write(&self.file, name, source)
     }
 
     /// Returns the selected message's type, its bytes, and its estimated memory when decoded.

@@ -3,13 +3,16 @@
 use std::fmt;
 
 use crate::avro::Avro;
+use crate::binary::{JsonForm, violation};
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation, truncate};
+use crate::frame;
 use crate::json::{BatchBudget, Json};
 use crate::limits::{
     DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX, PARSED_BYTES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX,
 };
 use crate::protobuf::Protobuf;
+use crate::source::Source;
 use crate::text::without_bom;
 use crate::unparsed::Unparsed;
 use crate::value::JsonValue;
@@ -278,10 +281,19 @@ impl Schema {
     ///
     /// The payload cannot be decoded, or the text would be too large.
     pub fn to_json(&self, payload: &[u8]) -> Result<String, Violation> {
+        self.to_json_as(payload, JsonForm::Standard)
+    }
+
+    /// Like [`to_json`](Self::to_json), in the given form.
+    ///
+    /// # Errors
+    ///
+    /// The payload cannot be decoded, or the text or a decimal would be too large.
+    pub fn to_json_as(&self, payload: &[u8], form: JsonForm) -> Result<String, Violation> {
         match &self.0 {
-            Parsed::Avro(schema) => schema.to_json(payload),
+            Parsed::Avro(schema) => schema.to_json(payload, form),
             Parsed::Json(_) => JsonValue::parse(payload).map(JsonValue::into_text),
-            Parsed::Protobuf(schema) => schema.to_json(payload),
+            Parsed::Protobuf(schema) => schema.to_json(payload, form),
             Parsed::Verbatim(schema) if schema.format == Format::Json => {
                 JsonValue::parse(payload).map(JsonValue::into_text)
             }
@@ -290,14 +302,31 @@ impl Schema {
         .map_err(Violation::truncated)
     }
 
-    /// Like [`to_json`](Self::to_json), but an Avro decimal becomes a string such as `"12.30"`.
+    /// Encodes JSON text in Confluent's wire format, with the schema id `id`. The text has the form
+    /// of a decoded value, with decimals as numbers or strings of digits. `message` names a
+    /// Protobuf message, with or without its package; the default is the first.
     ///
     /// # Errors
     ///
-    /// The payload cannot be decoded, or the text or a decimal would be too large.
-    pub fn to_json_with_decimals(&self, payload: &[u8]) -> Result<String, Violation> {
-        let Parsed::Avro(schema) = &self.0 else { return self.to_json(payload) };
-        schema.to_json_with_decimals(payload).map_err(Violation::truncated)
+    /// The text is not JSON, does not match the schema or exceeds a limit, or `message` is unknown.
+    pub fn encode(
+        &self,
+        id: u32,
+        json: &[u8],
+        message: Option<&str>,
+    ) -> Result<Vec<u8>, Violation> {
+        let payload = match &self.0 {
+            Parsed::Protobuf(schema) => schema.encode(&Source::parse(json)?, message)?,
+            Parsed::Verbatim(schema) => return Err(schema.violation()),
+            Parsed::Avro(_) | Parsed::Json(_) if message.is_some() => {
+                return Err(violation("only Protobuf schemas have message names: omit the name"));
+            }
+            Parsed::Avro(schema) => schema.encode(&Source::parse(json)?)?,
+            Parsed::Json(_) => json.to_vec(),
+        };
+        // This also finds missing required fields, and values that exceed the limits of decoding.
+        self.validate(&payload)?;
+        Ok(frame::join(id, &payload))
     }
 }
 
@@ -323,3 +352,6 @@ fn check_sizes(text: &str, dependencies: &[Dependency<'_>]) -> Result<(), Schema
     }
     check("the schema and its references have", total, "bytes", TOTAL_BYTES_MAX)
 }
+
+#[cfg(test)]
+mod tests;

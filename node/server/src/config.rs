@@ -138,7 +138,10 @@ impl Config {
             key: format!("access.{}", error.field),
             text: error.to_string().replacen("broker.", "access.", 1),
         })?;
-        self.console.validate().map_err(|(key, reason)| joined("console", key, &reason))?;
+        self.console
+            .validate()
+            .and(self.console.validate_login(&self.access))
+            .map_err(|(key, reason)| joined("console", key, &reason))?;
         self.telemetry.validate().map_err(|(key, reason)| joined("telemetry", &key, &reason))?;
         self.cluster.validate().map_err(|error| InvalidSetting {
             // Unlike in the sections below, `error.field` is already the full key. Remove the wrong

@@ -1,11 +1,15 @@
 //! Compiles the filters and patterns of bindings, subscriptions and redrives, and limits how long
 //! their evaluation may occupy a thread.
 
+mod scan;
+
 use kontiki_filter::limits::COST_MAX;
 use kontiki_filter::{Filter, FilterError, Scope};
 use kontiki_records::Header;
 use kontiki_routing::Syntax;
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
+
+pub use self::scan::ScanFilter;
 
 /// Number of filter evaluation steps after which a task yields, so that it does not starve Raft
 /// heartbeats and other tasks: about 1 ms, at up to 40 ns a step. A single filter may take up to
@@ -43,6 +47,15 @@ pub fn compile(filter: &FilterText) -> Result<Filter, FilterError> {
         Language::Cel => Filter::cel(&filter.text),
         Language::PolicyOnHeaders => Filter::policy(&filter.text, Scope::Attributes),
         Language::PolicyOnBody => Filter::policy(&filter.text, Scope::Body),
+    }
+}
+
+/// Compiles the filter of a scan or redrive, which may search for text.
+pub fn compile_for_scan(filter: &FilterText) -> Result<Filter, FilterError> {
+    if filter.language == Language::Cel {
+        Filter::cel_for_scan(&filter.text)
+    } else {
+        compile(filter)
     }
 }
 

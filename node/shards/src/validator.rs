@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
+pub use kontiki_filter::Headers;
+
 use crate::error::Error;
+use crate::name_filter::NameFilter;
 
 /// The header that exempts a message from validation. Its name is reserved, so only nodes set it.
 pub const EXEMPT_HEADER: &str = "kontiki.schema-exempt";
@@ -15,6 +18,27 @@ pub type HeaderRef<'a> = (&'a [u8], Option<&'a [u8]>);
 pub trait Validator: Send + Sync {
     /// Returns a validator for one batch of values.
     fn batch(self: Arc<Self>) -> Box<dyn BatchValidator>;
+
+    /// Returns a decoder for the messages of the topic, queue or event store `source`. It uses only
+    /// the schemas of `subjects`.
+    fn decoder(self: Arc<Self>, source: &str, subjects: NameFilter) -> Box<dyn Decoder>;
+}
+
+/// JSON text; `None` for bytes that name no known schema.
+pub type Decoded = Result<Option<Vec<u8>>, Undecodable>;
+
+/// Bytes name a schema, but are malformed or too large to decode.
+#[derive(Debug)]
+pub struct Undecodable;
+
+/// Decodes keys and values that name their schema to JSON, for filters. Each method adds its work
+/// to `steps`, in steps of filter evaluation.
+pub trait Decoder: Send + Sync {
+    /// Decodes a key.
+    fn key(&mut self, bytes: &[u8], headers: &dyn Headers, steps: &mut u64) -> Decoded;
+
+    /// Decodes a value.
+    fn value(&mut self, bytes: &[u8], headers: &dyn Headers, steps: &mut u64) -> Decoded;
 }
 
 /// Validates the values of one batch. It looks up each subject once.

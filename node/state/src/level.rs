@@ -189,6 +189,8 @@ impl FeatureLevel {
     pub const MIRRORS: Self = Self(9);
     /// The feature level from which a cluster can be, or have, a standby.
     pub const STANDBY: Self = Self(9);
+    /// Access rules can grant the permission `browse`.
+    pub const BROWSING: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

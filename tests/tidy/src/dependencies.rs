@@ -35,8 +35,17 @@ const SERVICES: &[&str] = &[
     "tracking",
     "transactions",
 ];
-const GATEWAYS: &[&str] =
-    &["amqp", "console", "grpc", "kafka", "kurrent", "management", "registry", "sqs"];
+const GATEWAYS: &[&str] = &[
+    "amqp",
+    "console",
+    "definitions",
+    "grpc",
+    "kafka",
+    "kurrent",
+    "management",
+    "registry",
+    "sqs",
+];
 
 /// Crates, the lower crates that they may not depend on, and the reason.
 const BANNED: &[(&[&str], &[&str], &str)] = &[
@@ -71,8 +80,8 @@ const EXCLUSIVE: &[(&str, &[&str])] = &[
     // The benchmarks, the simulation and links use it as a client.
     ("kafka-protocol", &["kafka", "bench", "link", "simulation"]),
     ("object_store", &["archive"]),
-    // The server exports traces with it.
-    ("reqwest", &["archive", "link", "server"]),
+    // The server exports traces with it, and the console calls the OpenID provider.
+    ("reqwest", &["archive", "console", "link", "server"]),
     ("lapin", &["bench", "compare"]),
     ("async-nats", &["bench", "compare"]),
 ];

@@ -19,11 +19,19 @@ use super::QueueActivity;
 #[derive(Debug, Clone, Default)]
 struct Vertex {
     has_consumers: bool,
+    /// Whether a message was ever acknowledged. Those of a retry queue only expire.
+    has_acknowledged: bool,
     has_ttl: bool,
     /// Index of the route of the queue's dead letters.
     route: Option<usize>,
     /// Indexes of the routes that lead to the queue.
     incoming: Vec<usize>,
+}
+
+impl Vertex {
+    fn is_consumed(&self) -> bool {
+        self.has_consumers || self.has_acknowledged
+    }
 }
 
 /// A dead-letter route. Its sources and targets are indexes of queues.
@@ -44,6 +52,7 @@ pub(super) fn classify(
     let vertex =
         |(queue, (_, settings)): (&QueueActivity, &(TopicId, Arc<QueueSettings>))| Vertex {
             has_consumers: queue.stats.is_some_and(|stats| stats.consumers > 0),
+            has_acknowledged: queue.outcomes.acknowledged > 0,
             has_ttl: settings.time_to_live_ms >= 0,
             ..Vertex::default()
         };
@@ -62,7 +71,7 @@ pub(super) fn classify(
         // A retry queue whose messages have their own expiry looks like any queue without
         // consumers. If its exchange leads to a queue that has some, that is the work queue.
         let may_delay =
-            edge.is_exchange && edge.sources.iter().all(|at| !vertices[*at].has_consumers);
+            edge.is_exchange && edge.sources.iter().all(|at| !vertices[*at].is_consumed());
         for at in edge.targets.iter().copied() {
             let is_work = edge.sources == [at] || (may_delay && vertices[at].has_consumers);
             queues[at].is_dead_letter |= !is_work && !queues[at].is_retry;
@@ -97,7 +106,7 @@ fn edges(
     edges
 }
 
-/// Returns the sources of a route that are retry queues. Such a queue has no consumers, and shows
+/// Returns the sources of a route that are retry queues. Such a queue is not consumed, and shows
 /// two of three signs: it has a time to live, its target has consumers, and that target's dead
 /// letters come back to it.
 fn retry_queues(edge: &Edge, vertices: &[Vertex]) -> Vec<usize> {
@@ -109,7 +118,7 @@ fn retry_queues(edge: &Edge, vertices: &[Vertex]) -> Vec<usize> {
     let is_retry = |queue: &Vertex| {
         let returns = queue.incoming.iter().any(|route| onward.contains(route));
         let signs = [queue.has_ttl, is_consumed, returns].into_iter().filter(|sign| *sign);
-        !queue.has_consumers && signs.count() >= 2
+        !queue.is_consumed() && signs.count() >= 2
     };
     edge.sources.iter().copied().filter(|at| is_retry(&vertices[*at])).collect()
 }

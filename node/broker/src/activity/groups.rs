@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use kontiki_log::offsets::Unread;
@@ -13,6 +14,7 @@ use kontiki_state::catalog::{Catalog, Topic};
 use tokio::time::Instant;
 
 use super::Throughput;
+use super::progress::{self, Delay, GroupProgress, Observation};
 use super::sample::Sample;
 use crate::services::Services;
 
@@ -46,6 +48,7 @@ pub struct TopicLag {
     pub lag: Option<u64>,
     /// Records produced to the topic per second; 0 until the counters have been read twice.
     pub records_in: f64,
+    pub(crate) delay: Delay,
 }
 
 impl GroupActivity {
@@ -125,13 +128,16 @@ fn sparse_ranges(node: &Node, sample: &Sample) -> BTreeMap<(u64, u64), Unread> {
 
 /// Returns the groups in a sample, sorted by name. `flows` is the throughput by topic id.
 pub(super) fn from_sample(
-    node: &Node,
+    services: &Services,
     sample: &Sample,
     flows: &HashMap<u64, Throughput>,
 ) -> Vec<GroupActivity> {
+    let mut progress = services.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
+    progress.begin(sample.at);
     let activity = |report: &Group| {
-        let topics: Vec<TopicLag> = node.catalog.read(|catalog| {
-            report.topics.iter().filter_map(|one| topic_lag(catalog, sample, flows, one)).collect()
+        let topics: Vec<TopicLag> = services.node.catalog.read(|catalog| {
+            let lag = |one| topic_lag(catalog, sample, flows, (report, one), &mut progress);
+            report.topics.iter().filter_map(lag).collect()
         });
         GroupActivity {
             group: report.group.clone(),
@@ -150,16 +156,31 @@ fn topic_lag(
     catalog: &Catalog,
     sample: &Sample,
     flows: &HashMap<u64, Throughput>,
-    report: &GroupTopic,
+    (group, report): (&Group, &GroupTopic),
+    progress: &mut GroupProgress,
 ) -> Option<TopicLag> {
     let topic = catalog.topic_named(&report.topic)?;
-    let unread = |(number, offset): (&u32, &u64)| {
-        let (id, Range { start, end }) = unread_offsets(sample, topic, *number, *offset)?;
-        Some(sample.backlogs.get(&(id, start)).copied().unwrap_or(end - start))
+    let (has_members, mut unread) = (group.members > 0, Vec::new());
+    let count = |(&partition, &offset): (&u32, &u64)| {
+        let (id, Range { start, end }) = unread_offsets(sample, topic, partition, offset)?;
+        let records = sample.backlogs.get(&(id, start)).copied().unwrap_or(end - start);
+        if records > 0 && !report.is_former {
+            let may_be_skipped =
+                has_members && report.uncommitted.binary_search(&partition).is_ok();
+            unread.push(progress::Unread { partition, offsets: offset..end, may_be_skipped });
+        }
+        Some(records)
     };
+    let lag: Option<u64> = report.partitions.iter().zip(&report.offsets).map(count).sum();
+    let records_in = flows.get(&topic.topic.0).map_or(0.0, |flow| flow.records_in);
+    let delay = lag.map(|lag| {
+        let seen = Observation { has_members, lag, records_in, unread };
+        progress.observe((group.group.clone(), Some(topic.topic.0)), sample.at, seen)
+    });
     Some(TopicLag {
         topic: report.topic.clone(),
-        lag: report.partitions.iter().zip(&report.offsets).map(unread).sum(),
-        records_in: flows.get(&topic.topic.0).map_or(0.0, |flow| flow.records_in),
+        lag,
+        records_in,
+        delay: delay.unwrap_or_default(),
     })
 }

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use kontiki_groups::stored::StoredPositions;
 use kontiki_proto::node::ActivityPart;
 use kontiki_proto::node::activity_part::{
-    Group, GroupTopic, Partition, Queue, Subscription, Traffic,
+    Group, GroupTopic, Partition, Progress, Queue, Subscription, Traffic,
 };
+use kontiki_queues::Outcomes;
 use kontiki_raft::Shard;
 use kontiki_shards::wire::QueueCounts;
 use kontiki_state::partition::read as rows;
 use kontiki_state::queue::read as queue_rows;
+use kontiki_state::transaction::read as transaction_rows;
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
@@ -54,8 +56,12 @@ async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) ->
     });
     let (subscriptions, attached) = (lag.collect(), services.log.attached());
     let traffic = traffic(services);
-    let busy_us = self::busy_us(started);
-    parts.send(ActivityPart { subscriptions, attached, busy_us, ..Default::default() }).await?;
+    let has_transactions = services.node.led_shards().iter().any(|shard| {
+        let (view, space) = shard.view();
+        transaction_rows::totals(view.as_ref(), space).is_ok_and(|totals| totals.unfinished > 0)
+    });
+    let first = ActivityPart { subscriptions, attached, has_transactions, ..Default::default() };
+    parts.send(ActivityPart { busy_us: busy_us(started), ..first }).await?;
     for chunk in traffic.chunks(TOPICS_PER_PART) {
         parts.send(ActivityPart { traffic: chunk.to_vec(), ..ActivityPart::default() }).await?;
     }
@@ -111,11 +117,17 @@ async fn send_groups(
 }
 
 fn group_report(stored: StoredPositions) -> Group {
-    let StoredPositions { group, members, is_rebalancing, positions } = stored;
+    let StoredPositions { group, members, is_rebalancing, positions, subscribed } = stored;
     let topics = positions.chunk_by(|one, next| one.topic == next.topic).map(|same| GroupTopic {
         topic: same[0].topic.clone(),
+        is_former: !subscribed.is_empty() && !subscribed.contains(&same[0].topic),
         partitions: same.iter().map(|one| one.partition).collect(),
         offsets: same.iter().map(|one| one.committed.as_ref().map_or(0, |it| it.offset)).collect(),
+        uncommitted: same
+            .iter()
+            .filter(|it| it.committed.is_none())
+            .map(|it| it.partition)
+            .collect(),
     });
     Group { group, members, is_rebalancing, topics: topics.collect() }
 }
@@ -152,10 +164,13 @@ fn read_page(
     let last = found.last().map(|(id, _)| *id).filter(|_| found.len() == PAGE_SIZE);
     let mut partitions = Vec::with_capacity(found.len());
     for (id, state) in found.iter().filter(|(_, state)| state.is_live()) {
-        let mut queue = match state.kind.queue() {
-            Some(_) => services.queues.count(shard, *id, state)?.map(queue_report),
-            None => None,
-        };
+        let mut queue = None;
+        if state.kind.queue().is_some()
+            && let Some(counts) = services.queues.count(shard, *id, state)?
+        {
+            let outcomes = services.queues.outcomes(shard, (*id, state), &counts)?;
+            queue = Some(queue_report(&counts, outcomes));
+        }
         if let Some(queue) = queue.as_mut().filter(|queue| queue.moving > 0) {
             let (view, space) = shard.view();
             queue.parked = queue_rows::queue(view.as_ref(), space, *id)?.map_or(0, |it| it.parked);
@@ -176,7 +191,7 @@ fn read_page(
     Ok((partitions, last))
 }
 
-fn queue_report(counts: QueueCounts) -> Queue {
+fn queue_report(counts: &QueueCounts, outcomes: Outcomes) -> Queue {
     let [stored, delivered, _, _, _, moved, ..] = counts.totals;
     let consumers = counts.consumers.as_ref();
     Queue {
@@ -191,5 +206,18 @@ fn queue_report(counts: QueueCounts) -> Queue {
         breaker: consumers.map_or(0, |known| known.breaker.into()),
         moved: Some(moved),
         parked: 0,
+        progress: Some(Progress {
+            acknowledged: outcomes.acknowledged,
+            processing_ms: outcomes.processing_ms,
+            stalled_ms: outcomes.stalled_ms,
+            unattended_ms: outcomes.unattended_ms,
+            failures: outcomes.failures,
+            failing_ms: outcomes.failing_ms,
+            dropped: outcomes.dropped,
+            held_ms: outcomes.held_ms,
+            attempts: outcomes.attempts,
+            retried_id: outcomes.retried_id,
+            growth: outcomes.growth,
+        }),
     }
 }

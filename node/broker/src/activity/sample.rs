@@ -9,9 +9,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kontiki_proto::node::activity_part::{Group, Partition, Queue};
 use kontiki_proto::node::{ActivityPart, ActivityRequest};
-use kontiki_queues::BreakerState;
+use kontiki_queues::{BreakerState, Outcomes};
+use kontiki_shards::NameFilter;
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::NodeId;
+use kontiki_transactions::inspection::Oldest;
 use tokio::time::Instant;
 
 pub(super) use self::change::Change;
@@ -42,13 +44,15 @@ struct NodeReport {
     groups: Vec<Group>,
     /// Shards whose groups are all in `groups`.
     group_shards: Vec<u32>,
+    has_transactions: bool,
     busy: Duration,
 }
 
 /// The activity reports of all nodes at one point in time.
 #[derive(Debug)]
 pub(super) struct Sample {
-    at: Instant,
+    pub(super) at: Instant,
+    pub(super) transactions: Oldest,
     reports: BTreeMap<u32, NodeReport>,
     /// Nodes that did not respond.
     pub(super) unresponsive: Vec<u32>,
@@ -81,6 +85,7 @@ impl NodeReport {
         self.lag.extend(lag.map(|one| (one.subscription, (one.records, one.oldest_ms))));
         self.attached.extend(part.attached);
         self.groups.extend(part.groups);
+        self.has_transactions |= part.has_transactions;
         self.group_shards.extend(part.group_shards);
         self.busy += Duration::from_micros(part.busy_us.into());
     }
@@ -111,6 +116,10 @@ impl Sample {
         });
         let mut sample = Self::from_reports(at, join_all(pending).await);
         Box::pin(groups::count_backlogs(services, &mut sample)).await;
+        if sample.reports.values().any(|report| report.has_transactions) {
+            let oldest = Box::pin(services.transactions.oldest(&NameFilter::all())).await;
+            sample.transactions = oldest.unwrap_or_default();
+        }
         sample
     }
 
@@ -126,7 +135,14 @@ impl Sample {
                 unresponsive.push(node);
             }
         }
-        Self { at, reports, unresponsive, backlogs: HashMap::new(), busy }
+        Self {
+            at,
+            transactions: Oldest::default(),
+            reports,
+            unresponsive,
+            backlogs: HashMap::new(),
+            busy,
+        }
     }
 
     /// Returns the throughput since the sample `before`, by topic.
@@ -201,6 +217,25 @@ impl Sample {
         })
     }
 
+    /// Returns the outcomes of a queue's recent deliveries. Earlier releases report none.
+    pub(super) fn outcomes(&self, queue: u64) -> Outcomes {
+        let found = self.queue(queue).and_then(|(queue, _)| queue.progress.clone());
+        let progress = found.unwrap_or_default();
+        Outcomes {
+            acknowledged: progress.acknowledged,
+            processing_ms: progress.processing_ms,
+            stalled_ms: progress.stalled_ms,
+            unattended_ms: progress.unattended_ms,
+            failures: progress.failures,
+            failing_ms: progress.failing_ms,
+            dropped: progress.dropped,
+            held_ms: progress.held_ms,
+            attempts: progress.attempts,
+            retried_id: progress.retried_id,
+            growth: progress.growth,
+        }
+    }
+
     /// Returns a subscription's lag in records, and the timestamp of the oldest of them.
     pub(super) fn lag(&self, subscription: u64) -> Option<(u64, Option<i64>)> {
         let all = self.reports.values().filter_map(|report| report.lag.get(&subscription));
@@ -257,8 +292,9 @@ async fn fetch_report(services: &Services, node: NodeId, report: &mut NodeReport
         return None;
     }
     let mut client = services.node.router.peer(node)?;
-    let pending =
-        tokio::time::timeout(IDLE_TIMEOUT, client.activity(ActivityRequest {})).await.ok()?;
+    let pending = tokio::time::timeout(IDLE_TIMEOUT, client.activity(ActivityRequest::default()))
+        .await
+        .ok()?;
     let mut parts = pending.ok()?.into_inner();
     while let Some(part) = tokio::time::timeout(IDLE_TIMEOUT, parts.message()).await.ok()?.ok()? {
         report.add(part);

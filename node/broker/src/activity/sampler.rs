@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Activity;
+use super::progress::GroupProgress;
 use super::sample::Sample;
 use crate::history::Store;
 use crate::services::Services;
@@ -34,6 +35,8 @@ pub(crate) struct Sampler {
     latest: watch::Sender<Option<Arc<Activity>>>,
     /// Set if the node records a history, which takes its own samples.
     history: OnceLock<Mutex<Store>>,
+    /// Updated by all samples, including those for the history.
+    pub(super) progress: Mutex<GroupProgress>,
 }
 
 #[derive(Debug)]
@@ -46,7 +49,12 @@ struct SamplerState {
 impl Default for Sampler {
     fn default() -> Self {
         let state = Mutex::new(SamplerState { running: false, last_request: Instant::now() });
-        Self { state, latest: watch::Sender::default(), history: OnceLock::new() }
+        Self {
+            state,
+            latest: watch::Sender::default(),
+            history: OnceLock::new(),
+            progress: Mutex::default(),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use kontiki_access::{Kind, Right, Scope};
 use kontiki_cluster::ClusterDescription;
 use kontiki_shards::Error;
 
-use crate::activity::{SubscriptionActivity, VisibleActivity};
+use crate::activity::{Activity, SubscriptionActivity, VisibleActivity};
 use crate::counters::Verb;
 use crate::session::Session;
 
@@ -32,11 +32,14 @@ impl Session {
     pub async fn activity(&self) -> Result<VisibleActivity, Error> {
         let admitted = self.caller.admit();
         self.caller.finish(Verb::Activity, admitted)?;
+        Ok(self.visible_activity(self.services.activity().await))
+    }
+
+    pub(super) fn visible_activity(&self, all: Arc<Activity>) -> VisibleActivity {
         let visible = |kinds| self.caller.visible(Right::Describe, kinds);
         let (topics, queues) = (visible(&[Kind::Topic]), visible(&[Kind::Queue]));
         let subscriptions = visible(&[Kind::Subscription]);
         let (groups, redacted) = (visible(&[Kind::Group]), OnceLock::new());
-        let all = self.services.activity().await;
         let redact = |one: &SubscriptionActivity| {
             let mut pattern = one.pattern.clone();
             self.redact_pattern(&mut pattern);
@@ -45,7 +48,7 @@ impl Session {
             })
         };
         let redacted_subscriptions = all.subscriptions.iter().filter_map(redact).collect();
-        Ok(VisibleActivity {
+        VisibleActivity {
             all,
             topics,
             queues,
@@ -53,6 +56,7 @@ impl Session {
             redacted_subscriptions,
             groups,
             redacted,
-        })
+            transactions: visible(&[Kind::Transaction]),
+        }
     }
 }

@@ -1,9 +1,12 @@
-//! Readers that ask for converted or decoded values.
+//! Converts, decodes and encodes values for clients that have no schema library.
 
 use kontiki_access::{Kind, Right};
 use kontiki_schemas::Selector;
 use kontiki_schemas::reading::{Target, ValueReader};
-use kontiki_shards::Error;
+use kontiki_schemas::writing::{DestinationSchema, Part};
+use kontiki_shards::filters::ScanFilter;
+use kontiki_shards::{Error, NameFilter};
+use kontiki_state::filter::FilterText;
 
 use super::caller::Caller;
 use crate::counters::Verb;
@@ -24,8 +27,54 @@ impl Session {
             // Converters survive a soft deletion.
             self.get_schema_version(&target.subject, Selector::Latest, true).await?;
         }
-        let readable = self.caller.visible(Right::Read, &[Kind::Subject]);
-        Ok(ValueReader::new(&self.services.schemas, target, readable, bytes_max))
+        Ok(ValueReader::new(&self.services.schemas, target, self.readable_subjects(), bytes_max))
+    }
+
+    pub(super) fn readable_subjects(&self) -> NameFilter {
+        self.caller.visible(Right::Read, &[Kind::Subject])
+    }
+
+    /// Compiles a filter and a search text for messages that the client has read from `source`.
+    ///
+    /// # Errors
+    /// The filter or the text is invalid.
+    pub fn scan_filter(
+        &self,
+        source: &str,
+        filter: Option<&FilterText>,
+        search: Option<&str>,
+    ) -> Result<ScanFilter, Error> {
+        ScanFilter::new(&self.services.node, source, filter, search, self.readable_subjects())
+    }
+
+    /// Returns the schema of a topic or queue, if it has one and the client may describe both.
+    #[must_use]
+    pub fn destination_schema(&self, name: &str, part: Part) -> Option<DestinationSchema> {
+        let may_describe = |kind, name: &str| self.client().allowed(Right::Describe, kind, name);
+        let is_queue =
+            self.services.node.catalog.read(|it| Some(it.topic_named(name)?.queue.is_some()))?;
+        if !may_describe(if is_queue { Kind::Queue } else { Kind::Topic }, name) {
+            return None;
+        }
+        self.services
+            .schemas
+            .of_destination(name, part)
+            .filter(|it| may_describe(Kind::Subject, &it.subject))
+    }
+
+    /// Encodes JSON text in Confluent's wire format. `message` names a Protobuf message.
+    ///
+    /// # Errors
+    /// The client may not read the subject, or the text does not match the schema.
+    pub async fn encode_value(
+        &self,
+        schema: &DestinationSchema,
+        json: &[u8],
+        message: Option<String>,
+    ) -> Result<Vec<u8>, Error> {
+        let call = self.caller.start(Verb::GetSchemaVersion, &schema.subject)?;
+        let encoded = self.services.schemas.encode(schema.clone(), json.to_vec(), message);
+        call.finish(Box::pin(encoded).await)
     }
 
     /// Updates a reader with the current registry and the client's current permissions. See

@@ -53,6 +53,7 @@ impl Session {
         {
             call = call.ensure(self.check_subscription(subscription))?;
         }
+        self.record_client(Kind::Group, group);
         let permits = |client: &Client| client.allowed(Right::Read, Kind::Group, group);
         let result = self
             .while_permitted(
@@ -94,6 +95,7 @@ impl Session {
     pub fn join_group(&self, mut join: Join) -> Result<Membership, Error> {
         let call = self.caller.start(Verb::JoinGroup, &join.group)?;
         let call = call.ensure(self.check_subscription(&mut join.subscription))?;
+        self.record_client(Kind::Group, &join.group);
         call.finish(self.services.groups.membership(join))
     }
 
@@ -168,6 +170,14 @@ impl Session {
             }
         }
         call.finish(result)
+    }
+
+    /// Checks that the client may reset a group's offsets, before a preview of that.
+    ///
+    /// # Errors
+    /// Permission is denied.
+    pub fn authorize_reset(&self, group: &str) -> Result<(), Error> {
+        self.caller.authorize(Verb::ResetOffsets.name(), Right::Alter, Kind::Group, group)
     }
 
     /// Sets the committed offsets of a group that has no members.
@@ -248,7 +258,7 @@ impl Session {
     }
 
     /// Returns a page of a group's lag in the partitions after `after`, and whether more follow.
-    /// Covers the partitions with a committed offset and those that members subscribe to.
+    /// Covers all partitions of the topics that members subscribe to or have committed in.
     ///
     /// # Errors
     /// The coordinator is unavailable.

@@ -139,7 +139,7 @@ impl Session {
     /// The permission is missing, the request is invalid, or the topic is unknown or unavailable.
     pub async fn browse_topic(&self, browse: &Browse) -> Result<BrowsePage, Error> {
         let call = self.caller.start(Verb::Fetch, &browse.topic)?;
-        call.finish(Box::pin(self.services.log.browse(browse)).await)
+        call.finish(Box::pin(self.services.log.browse(browse, self.readable_subjects())).await)
     }
 
     /// Returns the sorted names of the durable subscriptions that select a topic, except those that
@@ -278,8 +278,12 @@ impl Session {
                 format!("reset={reset} takeover={takeover}")
             });
         }
+        let name = name.clone();
         let readable = self.caller.visible(Right::Read, &[Kind::Topic]);
         let result = self.services.log.subscribe(subscribe, readable).await;
+        if result.is_ok() {
+            self.record_client(Kind::Subscription, &name);
+        }
         call.finish(result)
     }
 

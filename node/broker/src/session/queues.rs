@@ -262,6 +262,7 @@ impl Session {
         if let Principal::User(name) = self.caller.client.principal() {
             receive.recipient.user = Some(Arc::clone(name));
         }
+        self.record_consumer(&receive);
         let result = self.receive_while_permitted(receive).await;
         call.finish(result)
     }
@@ -388,7 +389,7 @@ impl Session {
         }
         let Some(failure) = &mut task.failure else { return };
         self.caller.redact_text(&self.services.node, failure);
-        if !self.client().allowed(Right::Read, Kind::Queue, queue) {
+        if !self.client().allowed(Right::Browse, Kind::Queue, queue) {
             validation::redact(failure);
         }
     }

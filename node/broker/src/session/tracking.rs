@@ -23,7 +23,7 @@ impl Session {
             caller.authorize_for(verb, Right::Read, Kind::Topic, store_name(&query.topic))
         })?;
         let visible = Visibility {
-            readable_queues: caller.visible(Right::Read, &[Kind::Queue]),
+            readable_queues: caller.visible(Right::Browse, &[Kind::Queue]),
             readable_topics: caller.visible(Right::Read, &[Kind::Topic]),
             queues: caller.visible(Right::Describe, &[Kind::Queue]),
             groups: caller.visible(Right::Describe, &[Kind::Group]),

@@ -192,3 +192,24 @@ async fn a_queue_has_no_rate_until_it_is_in_two_samples() {
     let activity = node.wait_activity("the second queue is reported", is_reported).await;
     assert_eq!(second(&activity).unwrap().flow, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn sent_and_delivered_bytes_are_counted_alike() {
+    let node = node().await;
+    node.create_queue("jobs", &[]).await;
+    node.send_one("jobs", vec![0; 50]).await;
+    node.receive_one("jobs").await;
+    assert_eq!(node.broker.services.queues.traffic()[0].1, [50, 50]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_usage_of_limits_is_counted_as_the_limits_count_it() {
+    let node = node().await;
+    node.create_queue("jobs", &[("limit_scope", "ready"), ("bytes_max", "1000")]).await;
+    for _ in 0..3 {
+        node.send_one("jobs", vec![0; 50]).await;
+    }
+    node.receive_one("jobs").await;
+    let queue = node.describe("jobs").await;
+    assert_eq!((queue.counted_messages, queue.counted_bytes), (Some(2), Some(100)));
+}

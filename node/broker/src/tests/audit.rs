@@ -207,6 +207,7 @@ async fn read_and_write(session: &Session) {
     if let Ok(produced) = session.produce(produce) {
         produced.await;
     }
+    let _ = session.read_definitions(|_| ()).await;
     let _ = (session.list_users("", 0), session.list_roles(), session.list_rules());
     call! {
         session.describe_topic("x");

@@ -83,7 +83,7 @@ async fn a_group_assigns_partitions_and_tracks_committed_offsets() {
 
     // While the group has members, its offsets cannot be reset and it cannot be deleted.
     let reset = node.session.reset_offsets("billing", vec![offset(1, 0)]).await;
-    assert_eq!(reset.map_err(|error| error.code), Err(Code::GROUP_UNKNOWN_MEMBER));
+    assert_eq!(reset.map_err(|error| error.code), Err(Code::GROUP_NOT_EMPTY));
     let deleted = node.session.delete_group("billing", LOCAL).await;
     assert_eq!(deleted.map_err(|error| error.code), Err(Code::GROUP_NOT_EMPTY));
     let leave = Heartbeat { member: ann.member, epoch: Heartbeat::LEAVE_EPOCH, ..join_request() };
@@ -113,7 +113,7 @@ async fn a_group_that_never_committed_lags_by_all_records() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lag_metrics_omit_uncommitted_partitions_once_a_group_has_committed() {
+async fn lag_metrics_omit_uncommitted_partitions_only_while_a_group_commits() {
     let node = node().await;
     node.create("orders", 2, Overrides::default()).await;
     node.produce("orders", 0, vec![record(b"a"), record(b"b")]).await.expect("the topic exists");
@@ -123,6 +123,12 @@ async fn lag_metrics_omit_uncommitted_partitions_once_a_group_has_committed() {
     commit.await.expect("ann is a member");
     let gauge = "broker_group_behind_records{group=\"billing\"}";
     eventually("only partition 1 counts", || node.try_metric(gauge) == Some(1)).await;
+
+    let leave = Heartbeat { member: ann.member, epoch: Heartbeat::LEAVE_EPOCH, ..join_request() };
+    heartbeat(&node, leave).await.expect("a member may leave");
+    let (lag, _) = node.session.group_lag("billing", None).await.expect("the group exists");
+    assert_eq!(lag.iter().map(|lag| lag.records()).collect::<Vec<_>>(), [Some(2), Some(1)]);
+    eventually("a stopped group lags in both", || node.try_metric(gauge) == Some(3)).await;
 }
 
 #[tokio::test(start_paused = true)]

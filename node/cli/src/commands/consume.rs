@@ -34,7 +34,7 @@ Examples:
   kontiki consume letters --from earliest --until-end
   kontiki consume letters --from last:5 --until-end
   kontiki consume letters --from 15m
-  kontiki consume letters --partition 0 --from @1700000000000 --max-records 10 --output json
+  kontiki consume letters --partition 0 --from @1700000000000 --count 10 --output json
   kontiki consume letters --from earliest --until-end --output-file photo.tar
   kontiki consume letters --group archive
   kontiki consume orders --subject orders-value --as-version 2.0
@@ -56,7 +56,7 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Start>,
     /// Exit after this many records
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long = "count", alias = "max-records", value_name = "NUMBER")]
     max_records: Option<u64>,
     /// Exit at the current end of the topic instead of waiting for new records
     #[arg(long)]

@@ -1,4 +1,4 @@
-//! Flags shared by all client commands: bootstrap addresses, output format, timeout and security.
+//! Flags shared by all client commands: profile, addresses, output format, timeout and security.
 
 use std::convert::Infallible;
 
@@ -7,8 +7,10 @@ use kontiki_client::{Client, Error, Options};
 use kontiki_state::settings::Unit;
 use tokio::sync::watch;
 
+use super::confirmation::Confirmation;
 use super::security::SecurityArgs;
 use super::{CommandError, output};
+use crate::invocation::Invocation;
 
 /// Output format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -23,6 +25,12 @@ pub enum Output {
 /// Flags shared by all client commands.
 #[derive(Debug, Clone, Args)]
 pub struct GlobalArgs {
+    /// Profile with the address, TLS settings and credentials; see `kontiki profile`
+    #[arg(long, global = true, env = "KONTIKI_PROFILE", value_name = "NAME")]
+    pub profile: Option<String>,
+    /// Confirm a destructive command in advance, if the profile asks for confirmation
+    #[arg(long, global = true)]
+    pub yes: bool,
     /// Addresses of nodes to connect to first; the other nodes are discovered from them [default:
     /// 127.0.0.1:9640, plus the other nodes of your `kontiki dev` cluster on that port]
     #[arg(
@@ -36,14 +44,14 @@ pub struct GlobalArgs {
     /// Output format
     #[arg(long, global = true, value_enum, default_value_t, value_name = "FORMAT")]
     pub output: Output,
-    /// Maximum time to retry while the cluster is unavailable: 1 to 3600 seconds, or a duration
-    /// such as 5min
+    /// Maximum time to retry while the cluster is unavailable, from 1s to 1h; a plain number
+    /// counts seconds
     #[arg(
         long,
         global = true,
-        default_value = "60",
+        default_value = "60s",
         value_parser = seconds,
-        value_name = "SECONDS"
+        value_name = "DURATION"
     )]
     pub timeout: u64,
     /// TLS and authentication flags.
@@ -109,16 +117,43 @@ pub struct Globals {
     pub timeout_ms: u64,
     /// TLS and authentication flags.
     pub security: SecurityArgs,
+    /// The profile that the command line or the environment names.
+    pub(super) profile: Option<String>,
+    /// Whether `--yes` was given.
+    pub(super) is_confirmed: bool,
+    /// Set if a destructive command must ask first.
+    pub(super) confirmation: Option<Confirmation>,
 }
 
 impl From<GlobalArgs> for Globals {
     fn from(args: GlobalArgs) -> Self {
-        let GlobalArgs { bootstrap, output, timeout, security } = args;
-        Self { bootstrap, output, timeout_ms: timeout.saturating_mul(1_000), security }
+        let GlobalArgs { profile, yes, bootstrap, output, timeout, security } = args;
+        Self {
+            bootstrap,
+            output,
+            timeout_ms: timeout.saturating_mul(1_000),
+            security,
+            profile,
+            is_confirmed: yes,
+            confirmation: None,
+        }
     }
 }
 
 impl Globals {
+    /// Asks the user to agree to an effect, such as "deletes 2 queues", if the profile demands it.
+    pub(super) fn confirm(&self, effect: &str) -> Result<(), CommandError> {
+        self.confirmation.as_ref().map_or(Ok(()), |confirmation| confirmation.ask(effect))
+    }
+
+    /// Removes the addresses and security flags that come from environment variables.
+    pub(super) fn ignore_environment(&mut self, invocation: &Invocation) {
+        if !invocation.has("--bootstrap") {
+            self.bootstrap.clear();
+        }
+        self.security = std::mem::take(&mut self.security).filter(|flag| invocation.has(flag));
+    }
+
     pub(super) fn addresses(&self) -> Vec<String> {
         let addresses = self.bootstrap.iter().map(|address| address.trim().to_owned());
         addresses.filter(|address| !address.is_empty()).collect()

@@ -49,7 +49,7 @@ struct MoveFlags {
     #[arg(long, conflicts_with_all = ["to_shard", "wait", "detach"])]
     cancel: bool,
     /// Wait at most this long, such as 10min; the move then continues [default: no limit]
-    #[arg(long, value_name = "TIME", value_parser = ms::<u64>, conflicts_with = "dry_run")]
+    #[arg(long, value_name = "DURATION", value_parser = ms::<u64>, conflicts_with = "dry_run")]
     wait: Option<u64>,
     /// Return as soon as the move has started
     #[arg(long, conflicts_with_all = ["dry_run", "wait"])]

@@ -43,6 +43,13 @@ pub(super) fn notice(text: &str) {
     let _ = writeln!(io::stderr(), "kontiki: {}", escape(text));
 }
 
+/// Marks a table as the result of a dry run. Scripts read the table, so this uses standard error.
+pub(super) fn dry_run_notice(is_dry_run: bool) {
+    if is_dry_run {
+        notice("dry run: nothing was changed");
+    }
+}
+
 /// Prints text unescaped. A broken pipe, as with `| head`, is not an error.
 ///
 /// # Errors

@@ -1,5 +1,6 @@
 //! `kontiki produce`: writes lines or JSON objects from standard input, or a file in chunks.
 
+mod encoder;
 mod file;
 mod input;
 pub(super) mod progress;
@@ -8,12 +9,13 @@ mod sender;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use kontiki_client::{Acks, Compression, Header, ProducerOptions};
+use kontiki_client::{Acks, Client, Compression, Header, ProducerOptions};
 
 use super::globals::bytes;
 use super::lines::ENCODING;
 use super::{CommandError, Globals};
 use crate::text::InputEncoding;
+use encoder::{EncodeArgs, Encoder};
 use sender::Sender;
 
 /// Acknowledgement level.
@@ -57,6 +59,7 @@ If it is a pipe, the lines before the invalid one are written.
 Examples:
   echo 'hello, raft' | kontiki produce letters
   printf 'alice:hi\\nbob:ho\\n' | kontiki produce letters --key-separator :
+  echo '{\"id\": 17, \"total\": 19.99}' | kontiki produce orders --encode
   kontiki produce letters --file photo.tar
   kontiki consume letters --until-end --output json | kontiki produce copies --input json")]
 pub struct ProduceArgs {
@@ -95,6 +98,8 @@ pub struct ProduceArgs {
     /// Compression codec for record batches
     #[arg(long, value_enum, default_value = "none")]
     compression: CompressionArg,
+    #[command(flatten)]
+    schemas: EncodeArgs,
 }
 
 fn chunk_bytes(text: &str) -> Result<u32, String> {
@@ -144,23 +149,34 @@ impl ProduceArgs {
 
 /// Runs `kontiki produce`. On Ctrl-C, lines that were already sent are flushed before exit.
 pub(super) async fn run(args: ProduceArgs, globals: &Globals) -> Result<(), CommandError> {
+    let has_keys = args.input == InputArg::Json || args.key_separator.is_some();
+    if args.schemas.key_schema.is_some() && !has_keys {
+        return Err(CommandError::usage("--key-schema requires --key-separator or --input json"));
+    }
+    let client = globals.client()?;
     let sender = match &args.file {
         Some(path) => {
-            let mut sender = sender(&args, globals).await?;
+            let mut sender = sender(&client, &args, globals).await?;
             file::send(path, &args, &mut sender).await?;
             sender
         }
         None => {
-            let lines = input::validated_stdin(&args)?;
-            let mut sender = sender(&args, globals).await?;
-            input::send(lines, &args, &mut sender).await?;
+            let encoder =
+                Box::pin(Encoder::load(&client.admin(), &args.topic, &args.schemas)).await?;
+            let lines = input::validated_stdin(&args, &encoder)?;
+            let mut sender = sender(&client, &args, globals).await?;
+            input::send(lines, &args, &encoder, &mut sender).await?;
             sender
         }
     };
     sender.finish(globals.is_json()).await
 }
 
-async fn sender(args: &ProduceArgs, globals: &Globals) -> Result<Sender, CommandError> {
-    let producer = globals.client()?.producer(args.options(globals)).await?;
+async fn sender(
+    client: &Client,
+    args: &ProduceArgs,
+    globals: &Globals,
+) -> Result<Sender, CommandError> {
+    let producer = client.producer(args.options(globals)).await?;
     Ok(Sender::new(producer, args.topic.clone(), args.file.is_some()))
 }

@@ -1,23 +1,23 @@
 //! `kontiki queue`: manages queues, and sends, receives, settles and peeks at messages.
 
+mod describe;
 mod inspect;
 mod list;
 mod print;
 mod processing;
 mod redrive;
+mod send;
 mod settings;
 
 use clap::{Args, Subcommand};
-use kontiki_client::{Admin, Client, v1};
-use serde_json::{Value, json};
+use kontiki_client::{Admin, v1};
+use serde_json::json;
 
 use self::print::{message_json, print_message};
 use self::settings::SETTINGS;
 use super::conversion::ConversionArgs;
 use super::globals::ms;
-use super::message::{body, headers};
 use super::output::{self, counted, line};
-use super::position::timestamp_ms;
 use super::topic::{create_verb, print_result, setting, setting_rows};
 use super::{CommandError, Globals, moves};
 
@@ -34,10 +34,13 @@ pub enum QueueCommand {
         #[arg(long, default_value = "")]
         prefix: String,
     },
-    /// Show a queue's settings and statistics
+    /// Show a queue's message counts and settings
     Describe {
         /// Queue name
         queue: String,
+        /// Also show the settings that have their defaults [default: only in a pipe or file]
+        #[arg(long)]
+        all: bool,
     },
     /// Change a queue's settings
     #[command(after_long_help = SETTINGS)]
@@ -77,8 +80,8 @@ pub enum QueueCommand {
         #[arg(value_name = "ID")]
         redrive: u64,
     },
-    /// Send a message
-    Send(SendArgs),
+    /// Send a message, or each line of standard input
+    Send(send::SendArgs),
     /// Receive messages; each is redelivered unless acknowledged or rejected before its lease
     /// expires
     Receive(ReceiveArgs),
@@ -114,7 +117,7 @@ pub struct CreateArgs {
     #[arg(long)]
     if_not_exists: bool,
     /// Validate the request without creating the queue
-    #[arg(long)]
+    #[arg(long = "dry-run", alias = "validate-only")]
     validate_only: bool,
 }
 
@@ -131,42 +134,8 @@ pub struct AlterArgs {
     #[arg(long, value_name = "NAME")]
     reset: Vec<String>,
     /// Validate the changes without applying them
-    #[arg(long)]
+    #[arg(long = "dry-run", alias = "validate-only")]
     validate_only: bool,
-}
-
-/// Arguments of `queue send`.
-#[derive(Debug, Args)]
-pub struct SendArgs {
-    /// Queue name
-    queue: String,
-    /// Message body; read from standard input if omitted
-    #[arg(allow_hyphen_values = true)]
-    body: Option<String>,
-    /// Message key
-    #[arg(long)]
-    key: Option<String>,
-    /// Message header (repeatable)
-    #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
-    header: Vec<(String, String)>,
-    /// Delay delivery by this duration, such as 30s
-    #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
-    delay_ms: Option<u64>,
-    /// Delay delivery until this time: milliseconds since 1970, or such as 2026-01-31T12:00:00Z
-    #[arg(long, value_name = "MS", value_parser = timestamp_ms, conflicts_with = "delay_ms")]
-    deliver_at_ms: Option<i64>,
-    /// Expire the message after this duration, such as 7d
-    #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
-    time_to_live_ms: Option<u64>,
-    /// Message priority; higher priorities are delivered first
-    #[arg(long, default_value_t = 0)]
-    priority: u32,
-    /// Message group, for queues with fifo or fair_groups enabled
-    #[arg(long, default_value = "", hide_default_value = true)]
-    group: String,
-    /// Deduplication id; messages with the same id are stored only once
-    #[arg(long, default_value = "", hide_default_value = true)]
-    deduplication_id: String,
 }
 
 /// Arguments of `queue receive`.
@@ -175,13 +144,15 @@ pub struct ReceiveArgs {
     /// Queue name
     queue: String,
     /// Maximum number of messages
-    #[arg(long, default_value_t = 1, value_name = "NUMBER")]
+    #[arg(long = "count", alias = "max", default_value_t = 1, value_name = "NUMBER")]
     max: u32,
-    /// Time to wait for the first message, at most 60000 or 60s
-    #[arg(long, default_value_t = 0, value_name = "MS", value_parser = ms::<u32>)]
+    /// Time to wait for the first message, at most 60s
+    #[arg(long = "wait", alias = "wait-ms", value_name = "DURATION")]
+    #[arg(default_value_t = 0, value_parser = ms::<u32>)]
     wait_ms: u32,
     /// Lease duration, such as 5min (0: the queue's lease_ms)
-    #[arg(long, default_value_t = 0, value_name = "MS", value_parser = ms::<u64>)]
+    #[arg(long = "lease", alias = "lease-ms", value_name = "DURATION")]
+    #[arg(default_value_t = 0, value_parser = ms::<u64>)]
     lease_ms: u64,
     /// Consumer id, for exclusive and single-active-consumer queues
     #[arg(long, default_value = "", hide_default_value = true, value_name = "ID")]
@@ -226,7 +197,8 @@ pub struct ReleaseArgs {
     #[command(flatten)]
     which: SettleArgs,
     /// Delay redelivery by this duration, such as 30s
-    #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
+    #[arg(long = "delay", alias = "delay-ms", value_name = "DURATION")]
+    #[arg(value_parser = ms::<u64>)]
     delay_ms: Option<u64>,
     /// Count the delivery as a failed attempt
     #[arg(long)]
@@ -262,7 +234,8 @@ pub struct ExtendArgs {
     #[command(flatten)]
     which: SettleArgs,
     /// New lease duration, measured from now, such as 5min
-    #[arg(long, value_name = "MS", value_parser = ms::<u64>)]
+    #[arg(long = "lease", alias = "lease-ms", value_name = "DURATION")]
+    #[arg(value_parser = ms::<u64>)]
     lease_ms: u64,
 }
 
@@ -274,7 +247,7 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
     match command {
         QueueCommand::Create(args) => create(&admin, args, json).await,
         QueueCommand::List { prefix } => list::run(&admin, prefix, json).await,
-        QueueCommand::Describe { queue } => describe(&client, queue, json).await,
+        QueueCommand::Describe { queue, all } => describe::run(&client, queue, all, json).await,
         QueueCommand::Alter(args) => alter(&admin, args, json).await,
         QueueCommand::Delete { queue } => {
             admin.delete_queue(v1::DeleteQueueRequest { queue: queue.clone() }).await?;
@@ -292,7 +265,7 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
         QueueCommand::RedriveCancel { queue, redrive } => {
             redrive::cancel(&admin, queue, redrive, json).await
         }
-        QueueCommand::Send(args) => send(&admin, args, json).await,
+        QueueCommand::Send(args) => send::run(&admin, args, json).await,
         QueueCommand::Receive(args) => {
             receive(&args.conversion.apply(&client).admin(), args, json).await
         }
@@ -339,70 +312,8 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     let request = v1::CreateQueueRequest { queue, settings, validate_only, if_not_exists };
     let v1::CreateQueueResponse { queue_id, queue } = admin.create_queue(request).await?;
     let text = format!("{} queue {queue}", create_verb(validate_only, if_not_exists));
-    print_result(json, &text, || json!({ "queue": queue, "queue_id": queue_id }))
-}
-
-async fn describe(client: &Client, queue: String, json: bool) -> Result<(), CommandError> {
-    let response = client.admin().describe_queue(v1::DescribeQueueRequest { queue }).await?;
-    let figures = processing::fetch(client, &response.queue).await?;
-    let statistics = [
-        ("available", response.available),
-        ("leased", response.leased),
-        ("scheduled", response.scheduled),
-        ("moving", response.moving),
-        ("bytes", response.bytes),
-        ("sent_total", response.sent_total),
-        ("delivered_total", response.delivered_total),
-        ("acknowledged_total", response.acknowledged_total),
-        ("leases_ended_total", response.leases_ended_total),
-        ("dropped_total", response.dropped_total),
-        ("moved_total", response.moved_total),
-        ("purged_total", response.purged_total),
-        ("duplicates_total", response.duplicates_total),
-        ("consumers", response.consumers.into()),
-    ];
-    let breaker = match response.breaker() {
-        v1::BreakerState::Unspecified => "none",
-        v1::BreakerState::Closed => "closed",
-        v1::BreakerState::Open => "open",
-        v1::BreakerState::HalfOpen => "half-open",
-    };
-    if json {
-        let mut document = json!({
-            "queue": response.queue,
-            "queue_id": response.queue_id,
-            "settings": response.settings,
-            "settings_version": response.settings_version,
-            "created_ms": response.created_ms,
-            "oldest_ms": (response.oldest_ms > 0).then_some(response.oldest_ms),
-            "active_consumer": response.active_consumer,
-            "breaker": breaker,
-            "processing": figures.as_ref().map(processing::json),
-        });
-        for (name, value) in statistics {
-            document[name] = Value::from(value);
-        }
-        return output::json(&document);
-    }
-    line(&format!("{} (id {})", response.queue, response.queue_id))?;
-    line("")?;
-    output::table(&["SETTING", "VALUE"], &setting_rows(&response.settings))?;
-    line("")?;
-    let mut rows: Vec<_> = statistics
-        .iter()
-        .map(|(name, value)| vec![(*name).to_owned(), value.to_string()])
-        .collect();
-    if response.oldest_ms > 0 {
-        rows.push(vec!["oldest_ms".to_owned(), response.oldest_ms.to_string()]);
-    }
-    if !response.active_consumer.is_empty() {
-        rows.push(vec!["active_consumer".to_owned(), response.active_consumer.clone()]);
-    }
-    if response.breaker() != v1::BreakerState::Unspecified {
-        rows.push(vec!["breaker".to_owned(), breaker.to_owned()]);
-    }
-    output::table(&["MESSAGES", "NUMBER"], &rows)?;
-    figures.as_ref().map_or(Ok(()), processing::print)
+    let document = || json!({ "queue": queue, "queue_id": queue_id, "dry_run": validate_only });
+    print_result(json, &text, document)
 }
 
 async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), CommandError> {
@@ -416,36 +327,13 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
     let request = v1::AlterQueueRequest { queue: queue.clone(), set, reset, validate_only };
     let settings = admin.alter_queue(request).await?.settings;
     if json {
-        return output::json(&json!({ "queue": queue, "settings": settings }));
+        return output::json(
+            &json!({ "queue": queue, "settings": settings, "dry_run": validate_only }),
+        );
     }
-    output::table(&["SETTING", "VALUE"], &setting_rows(&settings))
-}
-
-async fn send(admin: &Admin, args: SendArgs, json: bool) -> Result<(), CommandError> {
-    let message = v1::OutgoingMessage {
-        key: args.key.map(Into::into),
-        body: body(args.body)?.into(),
-        headers: headers(args.header),
-        delay_ms: args.delay_ms,
-        deliver_at_ms: args.deliver_at_ms,
-        time_to_live_ms: args.time_to_live_ms,
-        priority: args.priority,
-        group: args.group,
-        deduplication_id: args.deduplication_id,
-    };
-    let request =
-        v1::SendRequest { queue: args.queue, messages: vec![message], ..Default::default() };
-    let sent = admin.send(request).await?.results.into_iter().next();
-    let sent = sent.ok_or_else(|| {
-        CommandError::failed("invalid response from the node: the result is missing")
-    })?;
-    let (id, duplicate) = (sent.message_id, sent.duplicate);
-    let text = if duplicate {
-        format!("Skipped duplicate of message {id}")
-    } else {
-        format!("Sent message {id}")
-    };
-    print_result(json, &text, || json!({ "message_id": id, "duplicate": duplicate }))
+    output::table(&["SETTING", "VALUE"], &setting_rows(&settings))?;
+    output::dry_run_notice(validate_only);
+    Ok(())
 }
 
 async fn receive(admin: &Admin, args: ReceiveArgs, json: bool) -> Result<(), CommandError> {

@@ -23,8 +23,9 @@ pub struct RequestArgs {
     /// Message header (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     header: Vec<(String, String)>,
-    /// Time to wait for the reply, at most 300000 or 5min
-    #[arg(long, default_value_t = 30_000, value_name = "MS", value_parser = ms::<u32>)]
+    /// Time to wait for the reply, at most 5min; --timeout limits only retries
+    #[arg(long = "wait", alias = "timeout-ms", value_name = "DURATION")]
+    #[arg(default_value = "30s", value_parser = ms::<u32>)]
     timeout_ms: u32,
     /// Message priority; higher priorities are delivered first
     #[arg(long, default_value_t = 0)]

@@ -13,7 +13,7 @@ mod converter;
 mod entry;
 mod export;
 mod import;
-mod input;
+pub(super) mod input;
 mod register;
 mod subjects;
 

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kontiki_client::Security;
+use serde::{Deserialize, Serialize};
 
 use super::CommandError;
 
-/// TLS and authentication flags.
-#[derive(Clone, Default, Args)]
+/// TLS and authentication flags. A profile stores them under their field names.
+#[derive(Clone, Default, Args, Serialize, Deserialize)]
+#[serde(default)]
 #[command(next_help_heading = "Security")]
 pub struct SecurityArgs {
     /// Connect with TLS; implied by any --tls-* flag
@@ -85,6 +87,62 @@ impl std::fmt::Debug for SecurityArgs {
 }
 
 impl SecurityArgs {
+    /// Keeps only the flags whose names are selected.
+    pub(super) fn filter(self, is_selected: impl Fn(&str) -> bool) -> Self {
+        let has_certificate = is_selected("--tls-cert") || is_selected("--tls-key");
+        Self {
+            tls: self.tls && is_selected("--tls"),
+            tls_ca: self.tls_ca.filter(|_| is_selected("--tls-ca")),
+            tls_cert: self.tls_cert.filter(|_| has_certificate),
+            tls_key: self.tls_key.filter(|_| has_certificate),
+            tls_name: self.tls_name.filter(|_| is_selected("--tls-name")),
+            user: self.user.filter(|_| is_selected("--user")),
+            password_file: self.password_file.filter(|_| is_selected("--password-file")),
+            token_file: self.token_file.filter(|_| is_selected("--token-file")),
+        }
+    }
+
+    /// Fills in the missing flags. Another user or a token replaces the whole login of `defaults`.
+    pub(super) fn or(self, mut defaults: Self) -> Self {
+        if self.token_file.is_some() || self.has_user() && self.user != defaults.user {
+            (defaults.user, defaults.password_file, defaults.token_file) = (None, None, None);
+        }
+        Self {
+            tls: self.tls || defaults.tls,
+            tls_ca: self.tls_ca.or(defaults.tls_ca),
+            tls_cert: self.tls_cert.or(defaults.tls_cert),
+            tls_key: self.tls_key.or(defaults.tls_key),
+            tls_name: self.tls_name.or(defaults.tls_name),
+            user: self.user.or(defaults.user),
+            password_file: self.password_file.or(defaults.password_file),
+            token_file: self.token_file.or(defaults.token_file),
+        }
+    }
+
+    pub(super) fn has_user(&self) -> bool {
+        self.user.is_some()
+    }
+
+    /// Returns the paths of all files, without `-` for standard input.
+    pub(super) fn files(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+        let Self { tls_ca, tls_cert, tls_key, password_file, token_file, .. } = self;
+        let paths = [tls_ca, tls_cert, tls_key, password_file, token_file].into_iter().flatten();
+        paths.filter(|path| path.as_os_str() != "-")
+    }
+
+    /// Returns the reason why these settings of a profile cannot be used together.
+    pub(super) fn inconsistency(&self) -> Option<&'static str> {
+        if self.tls_cert.is_some() != self.tls_key.is_some() {
+            Some("tls_cert and tls_key must be set together")
+        } else if self.has_user() && self.token_file.is_some() {
+            Some("set either user or token_file")
+        } else if !self.has_user() && self.password_file.is_some() {
+            Some("password_file requires user")
+        } else {
+            None
+        }
+    }
+
     /// Loads the certificates and credentials that the flags refer to.
     ///
     /// # Errors
@@ -155,6 +213,23 @@ pub(super) fn read_password(path: &Path) -> Result<String, CommandError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn another_login_keeps_the_tls_settings_but_not_the_password() {
+        let flags = |text: &str| toml::from_str::<SecurityArgs>(text).unwrap();
+        let profile = flags("tls_ca = 'ca'\nuser = 'ann'\npassword_file = 'ann'");
+        for (given, user, has_password) in [
+            ("", Some("ann"), true),
+            ("user = 'ann'", Some("ann"), true),
+            ("user = 'bob'", Some("bob"), false),
+            ("token_file = 'token'", None, false),
+        ] {
+            let merged = flags(given).or(profile.clone());
+            assert_eq!(merged.user.as_deref(), user);
+            assert_eq!(merged.password_file.is_some(), has_password, "{given}");
+            assert_eq!(merged.tls_ca, profile.tls_ca);
+        }
+    }
 
     #[test]
     fn a_password_is_the_first_line_of_its_file() {

@@ -95,7 +95,7 @@ pub struct CreateArgs {
     #[arg(long)]
     if_not_exists: bool,
     /// Validate the request without creating the topic
-    #[arg(long)]
+    #[arg(long = "dry-run", alias = "validate-only")]
     validate_only: bool,
 }
 
@@ -112,7 +112,7 @@ pub struct AlterArgs {
     #[arg(long, value_name = "NAME")]
     reset: Vec<String>,
     /// Validate the changes without applying them
-    #[arg(long)]
+    #[arg(long = "dry-run", alias = "validate-only")]
     validate_only: bool,
 }
 
@@ -208,11 +208,14 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     let v1::CreateTopicResponse { topic_id, partitions } = admin.create_topic(request).await?;
     let verb = create_verb(validate_only, if_not_exists);
     let text = format!("{verb} topic {topic} with {}", counted(partitions, "partition"));
-    print_result(
-        json,
-        &text,
-        || json!({ "topic": topic, "topic_id": topic_id, "partitions": partitions }),
-    )
+    print_result(json, &text, || {
+        json!({
+            "topic": topic,
+            "topic_id": topic_id,
+            "partitions": partitions,
+            "dry_run": validate_only,
+        })
+    })
 }
 
 async fn list(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandError> {
@@ -323,9 +326,13 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
     let request = v1::AlterTopicRequest { topic: topic.clone(), set, reset, validate_only };
     let settings = admin.alter_topic(request).await?.settings;
     if json {
-        return output::json(&json!({ "topic": topic, "settings": settings }));
+        return output::json(
+            &json!({ "topic": topic, "settings": settings, "dry_run": validate_only }),
+        );
     }
-    output::table(&["SETTING", "VALUE"], &setting_rows(&settings))
+    output::table(&["SETTING", "VALUE"], &setting_rows(&settings))?;
+    output::dry_run_notice(validate_only);
+    Ok(())
 }
 
 async fn skip_damaged(

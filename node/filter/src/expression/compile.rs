@@ -3,6 +3,7 @@
 
 use crate::error::{FilterError, Position};
 use crate::limits::COMPREHENSION_DEPTH_MAX;
+use crate::search::Search;
 
 use super::Expression;
 use super::node::{Constant, Fold, Function, Node, Operator, Step, Variable};
@@ -12,9 +13,21 @@ use super::pattern::Pattern;
 /// Compiles source text that has passed the checks of [`scan`](super::scan).
 pub(crate) fn compile(text: &str) -> Result<Expression, FilterError> {
     let tree = parse::parse(text)?;
-    let mut compiler = Compiler { text, scope: Vec::new(), slots: 0, fold_depth: 0 };
+    let mut compiler = Compiler {
+        text,
+        scope: Vec::new(),
+        slots: 0,
+        fold_depth: 0,
+        search_at: None,
+        reads_body: false,
+    };
     let root = compiler.node(tree)?;
-    Ok(Expression { root, slots: compiler.slots })
+    Ok(Expression {
+        root,
+        slots: compiler.slots,
+        search_at: compiler.search_at,
+        reads_body: compiler.reads_body,
+    })
 }
 
 struct Compiler<'t> {
@@ -25,6 +38,8 @@ struct Compiler<'t> {
     slots: usize,
     /// Number of enclosing comprehensions.
     fold_depth: usize,
+    search_at: Option<usize>,
+    reads_body: bool,
 }
 
 impl<'t> Compiler<'t> {
@@ -72,6 +87,7 @@ impl<'t> Compiler<'t> {
         if let Some(slot) = slot.filter(|_| !is_global) {
             return Ok(Node::Local(slot));
         }
+        self.reads_body |= name == "body";
         Ok(match name {
             "headers" => Node::Variable(Variable::Headers),
             "key" => Node::Variable(Variable::Key),
@@ -116,6 +132,7 @@ impl<'t> Compiler<'t> {
             ("has", false, 1) => return self.has(at, arguments),
             ("dyn", false, 1) => return self.nodes(arguments).map(single_node),
             ("matches", _, 2) => return self.matches(arguments),
+            ("search", false, 1) => return self.search(at, &arguments),
             ("contains", true, 2) => Function::Contains,
             ("startsWith", true, 2) => Function::StartsWith,
             ("endsWith", true, 2) => Function::EndsWith,
@@ -172,6 +189,17 @@ impl<'t> Compiler<'t> {
         let compiled = Pattern::compile(literal)
             .map_err(|error| self.error_at(pattern.at, error.to_string()))?;
         Ok(Node::Matches(Box::new(self.node(text)?), compiled))
+    }
+
+    fn search(&mut self, at: usize, arguments: &[SyntaxTree<'t>]) -> Result<Node, FilterError> {
+        let [SyntaxTree { kind: SyntaxKind::Constant(Constant::Text(text)), .. }] = arguments
+        else {
+            return Err(
+                self.error_at(at, "the text of search() must be a string literal".to_owned())
+            );
+        };
+        self.search_at = Some(at);
+        Search::compile(text).map(Node::Search).map_err(|problem| self.error_at(at, problem))
     }
 
     /// Expands the macros `all`, `exists`, `exists_one`, `map` and `filter` as the CEL

@@ -101,6 +101,7 @@ impl<'a> Evaluator<'a, '_> {
                 functions::call(*function, &values?, self.budget)
             }
             Node::Matches(operand, pattern) => self.matches(operand, pattern),
+            Node::Search(search) => search.matches(self.message, self.budget).map(Value::Bool),
             Node::Fold(fold) => self.fold(fold),
         }
     }

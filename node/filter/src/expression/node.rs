@@ -2,6 +2,7 @@
 //! checks that do not need a message have passed.
 
 use super::pattern::Pattern;
+use crate::search::Search;
 
 /// A node of the compiled expression tree.
 #[derive(Debug)]
@@ -27,6 +28,7 @@ pub(crate) enum Node {
     InConstants(Box<Node>, Vec<Constant>),
     Call(Function, Vec<Node>),
     Matches(Box<Node>, Pattern),
+    Search(Search),
     Fold(Box<Fold>),
 }
 

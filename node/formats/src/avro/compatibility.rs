@@ -132,7 +132,7 @@ impl<'a> Comparison<'a> {
                         ..pair
                     });
                 }
-                None if field.has_default => {}
+                None if field.default.is_some() => {}
                 None => {
                     let name = &field.name;
                     let reason = format!("the writer lacks field {name:?}, which has no default");

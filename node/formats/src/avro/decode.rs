@@ -1,11 +1,12 @@
 //! Reads Avro's binary encoding, to validate it or to write it as JSON.
 //!
 //! Validation of valid data does not allocate. In the JSON, a union is the value of its branch, and
-//! bytes are base64. So are decimals, unless the caller passes their scales.
+//! bytes are base64. So are decimals, in the standard form.
 
-use super::decimal::{self, Scales};
+use super::decimal::Decimals;
 use super::types::{Id, Primitive, Type, Types};
 use crate::binary::{Input, Output, deeper, utf8, violation, within};
+use crate::decimal;
 use crate::error::Violation;
 
 /// Nulls and empty records take no bytes, so the data's size alone does not bound the work.
@@ -17,10 +18,10 @@ pub(super) fn read(
     root: Id,
     payload: &[u8],
     output: Option<&mut Output>,
-    scales: Option<&Scales>,
+    decimals: Option<&Decimals>,
 ) -> Result<(), Violation> {
     let values_left = payload.len().saturating_mul(VALUES_PER_BYTE).saturating_add(VALUES_BASE);
-    let mut decoder = Decoder { types, input: Input(payload), output, scales, values_left };
+    let mut decoder = Decoder { types, input: Input(payload), output, decimals, values_left };
     decoder.value(root, 0)?;
     match decoder.input.0.len() {
         0 => Ok(()),
@@ -32,7 +33,7 @@ struct Decoder<'a> {
     types: &'a Types,
     input: Input<'a>,
     output: Option<&'a mut Output>,
-    scales: Option<&'a Scales>,
+    decimals: Option<&'a Decimals>,
     values_left: usize,
 }
 
@@ -86,11 +87,11 @@ impl<'a> Decoder<'a> {
     }
 
     fn binary(&mut self, id: Id, bytes: &[u8]) -> Result<(), Violation> {
-        let Some(scale) = self.scales.and_then(|scales| scales.get(&id)) else {
+        let Some(digits) = self.decimals.and_then(|decimals| decimals.get(&id)) else {
             return self.write(|json| json.bytes(bytes));
         };
-        let text = decimal::text(bytes, *scale)?;
-        self.write(|json| json.string(&text))
+        let text = decimal::text(bytes, digits.scale)?;
+        self.write(|json| json.exact_number(&text))
     }
 
     fn primitive(&mut self, id: Id, primitive: Primitive) -> Result<(), Violation> {

@@ -46,11 +46,12 @@ impl Checker<'_> {
             Type::Union(union) => union.branches.iter().any(|id| self.is_valid(*id, value)),
             Type::Record(_, record) => value.members().is_some_and(|members| {
                 self.steps += record.fields.len() + members.len();
-                let mut missing = record.fields.iter().filter(|field| !field.has_default).count();
+                let mut missing =
+                    record.fields.iter().filter(|field| field.default.is_none()).count();
                 let are_valid = members.iter().all(|(name, member)| {
                     record.positions.get(name).is_none_or(|position| {
                         let field = &record.fields[*position];
-                        missing -= usize::from(!field.has_default);
+                        missing -= usize::from(field.default.is_none());
                         self.is_valid(field.id, member)
                     })
                 });

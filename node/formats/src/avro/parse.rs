@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::decimal::{self, Scales};
+use super::decimal::{self, Decimals};
 use super::defaults;
 use super::document::Value;
 use super::types::{self, Enum, Field, Id, Name, Primitive, Record, Type, Types, Union};
@@ -11,7 +11,7 @@ use crate::limits::DEPTH_MAX;
 
 pub(super) struct Parser {
     types: Types,
-    scales: Scales,
+    decimals: Decimals,
     named: BTreeMap<String, Id>,
     /// The first id of the current document.
     first: Id,
@@ -26,7 +26,7 @@ impl Default for Parser {
         let types = Primitive::ALL.into_iter().map(Type::Primitive).collect();
         Self {
             types,
-            scales: Scales::new(),
+            decimals: Decimals::new(),
             named: BTreeMap::new(),
             first: 0,
             has_repeats: false,
@@ -48,8 +48,8 @@ impl Parser {
         defaults::check(&self.types, &self.defaults)
     }
 
-    pub(super) fn finish(self) -> (Types, Scales) {
-        (self.types, self.scales)
+    pub(super) fn finish(self) -> (Types, Decimals) {
+        (self.types, self.decimals)
     }
 
     fn push(&mut self, new: Type) -> Id {
@@ -60,7 +60,7 @@ impl Parser {
     /// Adds a type that can be a decimal.
     fn push_binary(&mut self, new: Type, schema: &Value) -> Id {
         let id = self.push(new);
-        self.scales.extend(decimal::scale(schema).map(|scale| (id, scale)));
+        self.decimals.extend(decimal::digits(schema).map(|digits| (id, digits)));
         id
     }
 
@@ -106,7 +106,7 @@ impl Parser {
                 })?;
                 Ok(self.push_binary(Type::Fixed(name, size), schema))
             }
-            "bytes" if decimal::scale(schema).is_some() => {
+            "bytes" if decimal::digits(schema).is_some() => {
                 Ok(self.push_binary(Type::Primitive(Primitive::Bytes), schema))
             }
             name => self.resolve(name, namespace),
@@ -217,7 +217,8 @@ impl Parser {
         let default = field.get("default");
         self.defaults.extend(default.map(|default| (name.to_owned(), id, default.clone())));
         let aliases = strings(field, "aliases")?;
-        Ok(Field { name: name.to_owned(), aliases, id, has_default: default.is_some() })
+        let default = default.and_then(|default| serde_json::to_string(default).ok());
+        Ok(Field { name: name.to_owned(), aliases, id, default })
     }
 }
 

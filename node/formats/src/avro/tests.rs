@@ -7,6 +7,7 @@ use proptest::test_runner::RngSeed;
 use serde_json::json;
 
 use super::{Avro, inline_avro};
+use crate::binary::JsonForm::{DecimalStrings, Standard};
 use crate::dependency::Dependency;
 
 /// Parses a schema that is written with single quotes.
@@ -130,7 +131,7 @@ fn references_are_compared_by_their_content() {
     assert_eq!(int.canonical(), field("'n.D'").replace('\'', "\""));
     assert_eq!(long.can_read(&int), []);
     assert_eq!(int.can_read(&long)[0].path, "/f/f");
-    assert_eq!(int.to_json(&[2]).unwrap(), r#"{"f":{"f":1}}"#);
+    assert_eq!(int.to_json(&[2], Standard).unwrap(), r#"{"f":{"f":1}}"#);
 }
 
 #[test]
@@ -228,9 +229,9 @@ fn violations_name_the_field() {
         let violation = schema.validate(data).unwrap_err();
         assert_eq!(violation.path, path, "{of}");
         assert!(violation.reason.contains(reason), "{violation}");
-        assert_eq!(schema.to_json(data), Err(violation));
+        assert_eq!(schema.to_json(data, Standard), Err(violation));
     }
-    assert_eq!(parse(&array("'int'")).to_json(&[1, 2, 2, 2, 4, 0]).unwrap(), "[1,2]");
+    assert_eq!(parse(&array("'int'")).to_json(&[1, 2, 2, 2, 4, 0], Standard).unwrap(), "[1,2]");
     assert!(parse(LIST).validate(&[2; 1 << 20]).unwrap_err().reason.contains("100 levels"));
 }
 
@@ -240,7 +241,7 @@ fn the_json_form_is_bounded() {
     let schema = parse(&format!("{{'type':'array','items':{item}}}"));
     let data = [&[0x80, 0x80, 0x08][..], &vec![0; (1 << 16) + 1]].concat();
     assert_eq!(schema.validate(&data), Ok(()));
-    assert!(schema.to_json(&data).unwrap_err().reason.contains("JSON form exceeds"));
+    assert!(schema.to_json(&data, Standard).unwrap_err().reason.contains("JSON form exceeds"));
 }
 
 fn all_types() -> Avro {
@@ -272,7 +273,7 @@ proptest! {
         let writer = GenericDatumWriter::builder(&reference).build().unwrap();
         let datum = Datum::Record(fields.map(|(name, value)| (name.to_owned(), value)).into());
         let data = writer.write_value_to_vec(datum).unwrap();
-        let found: serde_json::Value = schema.to_json(&data).unwrap().parse().unwrap();
+        let found: serde_json::Value = schema.to_json(&data, Standard).unwrap().parse().unwrap();
         let expected = json!({
             "a": [null, long], "m": {key: text}, "e": "Y", "x": "AP8=", "d": -1e300, "f": 0.1
         });
@@ -291,9 +292,9 @@ fn decimals_are_text_only_on_request() {
     ));
     let payload = b"\x02\x04\x04\xce\xff\x07\x02\x01";
     assert_eq!(
-        schema.to_json(payload).unwrap(),
+        schema.to_json(payload, Standard).unwrap(),
         r#"{"a":"BM4=","b":"/w==","c":"Bw==","d":"AQ=="}"#
     );
-    let readable = schema.to_json_with_decimals(payload).unwrap();
+    let readable = schema.to_json(payload, DecimalStrings).unwrap();
     assert_eq!(readable, r#"{"a":"12.30","b":"-1","c":"7","d":"AQ=="}"#);
 }

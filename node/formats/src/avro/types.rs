@@ -56,7 +56,8 @@ pub(super) struct Field {
     pub(super) name: String,
     pub(super) aliases: Vec<String>,
     pub(super) id: Id,
-    pub(super) has_default: bool,
+    /// As JSON text, which needs much less memory than a tree.
+    pub(super) default: Option<String>,
 }
 
 #[derive(Debug)]
@@ -110,7 +111,10 @@ impl Type {
             Self::Union(union) => names(union.by_label.keys()),
             Self::Record(name, record) => {
                 let aliases = record.fields.iter().flat_map(|field| &field.aliases);
-                named(name) + names(record.positions.keys().chain(aliases))
+                let defaults = record.fields.iter().flat_map(|field| &field.default);
+                named(name)
+                    + names(record.positions.keys().chain(aliases))
+                    + defaults.map(String::capacity).sum::<usize>()
             }
             Self::Enum(name, body) => named(name) + names(&body.symbols),
             Self::Fixed(name, _) => named(name),

@@ -4,16 +4,21 @@
 
 use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage, Value};
 
-use crate::binary::{Output, violation};
+use crate::binary::{JsonForm, Output, violation};
+use crate::decimal::{self, Decimal};
 use crate::error::Violation;
 
 /// The seconds of the years 1 to 9999, which RFC 3339 can express.
 const TIMESTAMP_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
-pub(super) fn convert(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<String, Violation> {
+pub(super) fn convert(
+    descriptor: &MessageDescriptor,
+    bytes: &[u8],
+    form: JsonForm,
+) -> Result<String, Violation> {
     let message = DynamicMessage::decode(descriptor.clone(), bytes).map_err(violation)?;
-    let mut json = Output::default();
+    let mut json = Output::new(form);
     write_message(&mut json, &message)?;
     json.finish()
 }
@@ -23,6 +28,11 @@ fn write_message(json: &mut Output, message: &DynamicMessage) -> Result<(), Viol
     let well_known = descriptor.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
     if let Some(text) = time(well_known, message) {
         json.string(&text);
+        return Ok(());
+    }
+    let is_readable = json.form == JsonForm::Readable;
+    if is_readable && let Some(number) = decimal_text(descriptor.full_name(), message) {
+        json.raw(number);
         return Ok(());
     }
     let content = match well_known {
@@ -42,12 +52,35 @@ fn write_message(json: &mut Output, message: &DynamicMessage) -> Result<(), Viol
         json.key(field.json_name());
         write_value(json, &field.kind(), value)?;
     }
+    if is_readable {
+        for field in
+            descriptor.fields().filter(|it| !it.supports_presence() && !message.has_field(it))
+        {
+            json.key(field.json_name());
+            write_value(json, &field.kind(), &message.get_field(&field))?;
+        }
+    }
     for (extension, value) in message.extensions() {
         json.key(extension.json_name());
         write_value(json, &extension.kind(), value)?;
     }
     json.raw('}');
     Ok(())
+}
+
+/// The digits of Confluent's or Google's `Decimal`, if it is valid.
+fn decimal_text(name: &str, message: &DynamicMessage) -> Option<String> {
+    let field = |number| message.get_field_by_number(number);
+    match name {
+        "confluent.type.Decimal" => {
+            decimal::text(field(1)?.as_bytes()?, field(3)?.as_i32()?.try_into().ok()?).ok()
+        }
+        "google.type.Decimal" => {
+            let number = Decimal::parse(field(1)?.as_str()?).ok()?;
+            Some(number.to_string())
+        }
+        _ => None,
+    }
 }
 
 /// The text of a `Timestamp` or `Duration` that is in range.
@@ -73,8 +106,8 @@ fn write_value(json: &mut Output, kind: &Kind, value: &Value) -> Result<(), Viol
         Value::Bool(value) => json.raw(value),
         Value::I32(number) => json.raw(number),
         Value::U32(number) => json.raw(number),
-        Value::I64(number) => json.raw(format_args!("\"{number}\"")),
-        Value::U64(number) => json.raw(format_args!("\"{number}\"")),
+        Value::I64(number) => json.exact_number(number),
+        Value::U64(number) => json.exact_number(number),
         Value::F32(number) => json.float(*number),
         Value::F64(number) => json.float(*number),
         Value::String(text) => json.string(text),

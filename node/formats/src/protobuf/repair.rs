@@ -246,6 +246,7 @@ fn visit_members(
 #[cfg(test)]
 mod tests {
     use super::super::Protobuf;
+    use crate::binary::JsonForm::Standard;
     use crate::dependency::Dependency;
 
     fn parse(body: &str, dependencies: &[Dependency<'_>]) -> Protobuf {
@@ -278,7 +279,7 @@ mod tests {
             message M { Money m = 1 [(rules.required) = true]; }";
         let schema = parse(body, &[money]);
         assert!(schema.canonical().contains("(rules.required) = true"));
-        assert_eq!(schema.to_json(b"\0\x0a\x02\x08\x07").unwrap(), r#"{"m":{"n":7}}"#);
+        assert_eq!(schema.to_json(b"\0\x0a\x02\x08\x07", Standard).unwrap(), r#"{"m":{"n":7}}"#);
     }
 
     #[test]
@@ -287,7 +288,7 @@ mod tests {
             enum A { NONE = 0; ON = 1; } enum B { NONE = 0; ON = 1; } }";
         let schema = parse(body, &[]);
         assert!(schema.canonical().ends_with(body));
-        let json = schema.to_json(b"\0\x08\x01\x10\x02\x18\x01").unwrap();
+        let json = schema.to_json(b"\0\x08\x01\x10\x02\x18\x01", Standard).unwrap();
         assert_eq!(json, r#"{"id":1,"_id":2,"b":"ON"}"#);
         let changed = parse(&body.replace("int32 _id", "string _id"), &[]);
         assert_eq!(changed.can_read(&schema)[0].kind, "FIELD_SCALAR_KIND_CHANGED");

@@ -9,6 +9,7 @@ use prost_reflect::DescriptorPool;
 use prost_types::FileDescriptorProto;
 
 use super::Protobuf;
+use crate::binary::JsonForm::Standard;
 use crate::dependency::Dependency;
 
 const PROTO3: &str = r#"syntax = "proto3";
@@ -211,7 +212,7 @@ fn explicit_map_entries_keep_their_index() {
          message TagsEntry { option map_entry = true; string key = 1; N value = 2; } }",
     ));
     assert!(schema.canonical().contains("map<string, N> tags = 1;"));
-    assert_eq!(schema.to_json(&[4, 0, 0, 8, 7]).unwrap(), r#"{"n":7}"#);
+    assert_eq!(schema.to_json(&[4, 0, 0, 8, 7], Standard).unwrap(), r#"{"n":7}"#);
 }
 
 #[test]
@@ -416,22 +417,22 @@ const ORDER: &[u8] =
 fn valid_messages_are_decoded() {
     let schema = parse(PROTO3);
     assert_eq!(
-        schema.to_json(ORDER).unwrap(),
+        schema.to_json(ORDER, Standard).unwrap(),
         concat!(
             r#"{"n":"x","id":"7","lines":{"k":{"sizes":[-1,2]}},"#,
             r#""at":"1970-01-01T00:01:00Z","state":"NEW"}"#
         )
     );
     assert_eq!(schema.validate_message(&ORDER[1..]), Ok(()));
-    assert_eq!(schema.to_json(&[4, 0, 0, 8, 1, 8, 2]).unwrap(), r#"{"sizes":[-1,1]}"#);
+    assert_eq!(schema.to_json(&[4, 0, 0, 8, 1, 8, 2], Standard).unwrap(), r#"{"sizes":[-1,1]}"#);
     assert_eq!(
-        parse(PROTO2).to_json(b"\0\x08\x01\x2b\x0a\x01x\x2c\xa5\x06\x02\0\0\0").unwrap(),
+        parse(PROTO2).to_json(b"\0\x08\x01\x2b\x0a\x01x\x2c\xa5\x06\x02\0\0\0", Standard).unwrap(),
         r#"{"id":1,"item":[{"name":"x"}],"[extra]":2}"#
     );
     let dynamic =
         "import 'google/protobuf/struct.proto'; message M { google.protobuf.Struct s = 1; }";
     let data = b"\0\x0a\x09\x0a\x07\x0a\x01k\x12\x02\x08\x00";
-    assert_eq!(parse(&proto3(dynamic)).to_json(data).unwrap(), r#"{"s":{"k":null}}"#);
+    assert_eq!(parse(&proto3(dynamic)).to_json(data, Standard).unwrap(), r#"{"s":{"k":null}}"#);
 }
 
 #[test]
@@ -469,9 +470,9 @@ fn a_valid_message_that_needs_too_much_memory_is_not_decoded() {
         (&b"\x23\x08\x01\x24"[..], 200_000),
     ] {
         let payload = |count| [vec![0], field.repeat(count)].concat();
-        assert!(schema.to_json(&payload(count / 10)).is_ok());
+        assert!(schema.to_json(&payload(count / 10), Standard).is_ok());
         assert_eq!(schema.validate(&payload(count)), Ok(()));
-        assert!(schema.to_json(&payload(count)).unwrap_err().reason.contains("memory"));
+        assert!(schema.to_json(&payload(count), Standard).unwrap_err().reason.contains("memory"));
     }
 }
 
@@ -484,7 +485,7 @@ fn the_deepest_valid_message_is_decoded() {
         outer
     };
     let deepest = (1..100).fold(Vec::new(), |inner, _| wrap(inner));
-    assert!(schema.to_json(&[&[0], &deepest[..]].concat()).is_ok());
+    assert!(schema.to_json(&[&[0], &deepest[..]].concat(), Standard).is_ok());
     assert!(schema.validate_message(&wrap(deepest)).unwrap_err().reason.contains("100 levels"));
 }
 
@@ -523,7 +524,8 @@ proptest! {
     ) {
         static SCHEMA: std::sync::LazyLock<Protobuf> = std::sync::LazyLock::new(|| parse(PROTO3));
         let data = damaged(ORDER, &changes);
-        let json = SCHEMA.to_json(&data).map(|json| json.parse::<serde_json::Value>().unwrap());
+        let json = SCHEMA.to_json(&data, Standard);
+        let json = json.map(|json| json.parse::<serde_json::Value>().unwrap());
         prop_assert_eq!(json.map(drop), SCHEMA.validate(&data));
     }
 }

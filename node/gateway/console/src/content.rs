@@ -1,24 +1,18 @@
-//! Keys, values and headers as the pages show and send them. A page gets a bounded preview of any
+//! Keys, values and headers as the pages show them. A page gets a bounded preview of any
 //! bytes. JSON stays text, because parsing it would round large numbers.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
+use kontiki_broker::Session;
 use kontiki_broker::queues::Header as StoredHeader;
 use kontiki_broker::schemas::formats::frame;
 use kontiki_broker::schemas::reading::{StoredValue, ValueReader};
-use kontiki_broker::{Error, Session};
+use kontiki_broker::schemas::scanning::{DECODED_BYTES_MAX, STORED_BYTES_MAX};
+use serde::Serialize;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
 
 /// The size of a preview in a row of a list.
 pub(crate) const PREVIEW_BYTES: usize = 256;
 /// The size of a preview on the page of one message.
 pub(crate) const DETAIL_BYTES: usize = 64 << 10;
-/// Larger values are not decoded, because that would block the thread for too long.
-const DECODE_BYTES_MAX: usize = 1 << 20;
-/// The largest result of decoding.
-const DECODED_BYTES_MAX: usize = 16 << 20;
 /// The longest preview of binary data. Nobody reads more hexadecimal digits.
 const HEX_BYTES_MAX: usize = 4 << 10;
 /// The number of headers that are shown for one message.
@@ -159,9 +153,9 @@ impl<'a> Decoder<'a> {
     }
 
     async fn read(&mut self, stored: StoredValue<'_>) -> Result<Option<Vec<u8>>, String> {
-        if stored.bytes.len() > DECODE_BYTES_MAX {
+        if stored.bytes.len() > STORED_BYTES_MAX {
             return Err(format!(
-                "the console decodes at most {DECODE_BYTES_MAX} bytes: use the command line with \
+                "the console decodes at most {STORED_BYTES_MAX} bytes: use the command line with \
                  `--decode`"
             ));
         }
@@ -173,6 +167,7 @@ impl<'a> Decoder<'a> {
                 .map_err(|error| error.detail)?,
         };
         let reader = self.reader.insert(reader);
+        reader.show_readable();
         reader.set_source(self.source);
         reader.value(stored).map_err(|failure| failure.reason)
     }
@@ -208,47 +203,6 @@ pub(crate) fn headers<N: AsRef<[u8]>, V: AsRef<[u8]>>(
         shown.push(Header { name: "(further headers)".to_owned(), value: Some(value) });
     }
     shown
-}
-
-/// A message to send, as `newContent` in `compose.tsx` builds it.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct NewContent {
-    key: Option<String>,
-    /// The value as text. A message with neither this nor `value_base64` has a null value.
-    value: Option<String>,
-    value_base64: Option<String>,
-    /// Pairs of name and value.
-    headers: Vec<(String, String)>,
-}
-
-/// The bytes of a message to send.
-#[derive(Debug)]
-pub(crate) struct Parts {
-    pub(crate) key: Option<Bytes>,
-    pub(crate) value: Option<Bytes>,
-    pub(crate) headers: Vec<StoredHeader>,
-}
-
-impl NewContent {
-    /// # Errors
-    /// The value is given twice, or is not valid Base64.
-    pub(crate) fn into_parts(self) -> Result<Parts, Error> {
-        let invalid = |found, expected| Error::invalid("value_base64", found, expected);
-        let value = match (self.value, self.value_base64) {
-            (Some(_), Some(_)) => return Err(invalid("set with value", "only one of them")),
-            (None, Some(encoded)) => {
-                Some(STANDARD.decode(encoded).map_err(|_| invalid("invalid", "Base64"))?.into())
-            }
-            (text, None) => text.map(Bytes::from),
-        };
-        let header = |(name, value): (String, String)| StoredHeader {
-            name: name.into(),
-            value: Some(value.into()),
-        };
-        let headers = self.headers.into_iter().map(header).collect();
-        Ok(Parts { key: self.key.map(Bytes::from), value, headers })
-    }
 }
 
 #[cfg(test)]

@@ -6,13 +6,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use kontiki_broker::{Broker, Client, Error, Listener, Protocol, Session};
+use kontiki_broker::access::Credentials;
+use kontiki_broker::{Broker, Client, Code, Error, Kind, Listener, Protocol, Session};
 use kontiki_gateway::authorization::Authorization;
 use kontiki_gateway::http::{BodyLimits, Incoming, Peer, evictable, read_body};
 use kontiki_gateway::peer_info::PeerInfo;
 
+use crate::login::{Login, Step};
 use crate::options::{Mode, Options};
 use crate::request::{Reply, Route, ViewRequest};
+use crate::response::{JSON, TEXT, build_response, redirect};
+use crate::session::open_session;
 use crate::{assets, errors, guard, views};
 
 /// The largest body holds a message of 16 MiB in Base64.
@@ -41,10 +45,13 @@ pub struct HttpEndpoint {
     pub broker: Arc<dyn Fn() -> Option<Broker> + Send + Sync>,
     /// The console's settings.
     pub options: Arc<Options>,
+    /// Single sign-on, if it is enabled.
+    pub login: Option<Arc<Login>>,
 }
 
-pub(crate) const JSON: &str = "application/json";
-pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+/// The path that makes a browser prompt for a password although single sign-on is enabled. It is
+/// beside the pages, because browsers reuse a password only in the directory that asked for it.
+const PASSWORD_PATH: &str = "/password";
 
 /// Content Security Policy of the console: a page may load from and connect to only its own node.
 const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src \
@@ -54,10 +61,20 @@ const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src '
 impl HttpEndpoint {
     /// Handles one request.
     pub async fn respond(&self, request: Request<Incoming>, peer: &Peer) -> Response<Bytes> {
-        let path = request.uri().path().strip_prefix("/api/");
-        let route = path.and_then(|path| views::routes().find(|route| route.path == path));
+        let (uri, url) = (request.uri().clone(), self.options.public_url());
+        let base = url.as_ref().map_or("", |url| url.path().trim_end_matches('/'));
+        // A proxy may or may not have removed the console's path.
+        let path = uri
+            .path()
+            .strip_prefix(base)
+            .filter(|rest| rest.starts_with('/'))
+            .unwrap_or(uri.path());
+        let route = path.strip_prefix("/api/");
+        let route = route.and_then(|path| views::routes().find(|route| route.path == path));
         let method = request.method();
-        let (allowed, is_allowed) = if route.is_some_and(|route| route.needs == Mode::Full) {
+        let is_post = route.is_some_and(|route| route.needs == Mode::Full)
+            || Step::at(path).is_some_and(Step::is_post);
+        let (allowed, is_allowed) = if is_post {
             ("POST", method == Method::POST)
         } else {
             ("GET, HEAD", method == Method::GET || method == Method::HEAD)
@@ -68,7 +85,7 @@ impl HttpEndpoint {
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(allowed));
             return response;
         }
-        match request.uri().path() {
+        match path {
             "/metrics" => {
                 let content_type = prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
                 build_response(StatusCode::OK, content_type, (self.metrics)())
@@ -82,7 +99,9 @@ impl HttpEndpoint {
                     ("why", Some(reason)),
                 ),
             },
-            _ => self.console(route, request, peer).await,
+            // Relative URLs need the final slash.
+            _ if path == base && assets::file(path).is_none() => redirect(&format!("{base}/")),
+            _ => self.console((path, route), request, peer).await,
         }
     }
 
@@ -101,21 +120,33 @@ impl HttpEndpoint {
 
     async fn console(
         &self,
-        route: Option<&Route>,
+        (path, route): (&str, Option<&Route>),
         request: Request<Incoming>,
         peer: &Peer,
     ) -> Response<Bytes> {
         let (head, body) = request.into_parts();
-        let mut response = match (self.broker)() {
-            None => self.starting(),
-            Some(broker) => match (authenticate(&broker, &head.headers, &peer.info).await, route) {
-                (Ok(session), Some(route)) => {
-                    self.call(route, (&broker, &session), (&head, body), peer).await
+        let login = self.login.as_deref().filter(|_| path != PASSWORD_PATH);
+        let mut response = match ((self.broker)(), login, Step::at(path)) {
+            (None, ..) => self.starting(),
+            (Some(broker), Some(login), Some(step)) => {
+                Box::pin(login.respond(step, &broker, &head, &peer.info)).await
+            }
+            // The files contain no data, and show the login page.
+            (Some(_), Some(_), None) if route.is_none() => static_file(path),
+            (Some(broker), ..) => {
+                match (self.authenticate(&broker, &head.headers, &peer.info).await, route) {
+                    (Ok(session), Some(route)) => {
+                        self.call(route, (&broker, &session), (&head, body), peer).await
+                    }
+                    (Ok(_), None) if path == PASSWORD_PATH => redirect("./"),
+                    (Ok(_), None) => static_file(path),
+                    (Err(error), _) => errors::error_response(&error),
                 }
-                (Ok(_), None) => static_file(head.uri.path()),
-                (Err(error), _) => errors::error_response(&error),
-            },
+            }
         };
+        if let Some(login) = login.filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
+            login.challenge(response.headers_mut());
+        }
         for (name, value) in [
             (header::CONTENT_SECURITY_POLICY, CONTENT_POLICY),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -125,6 +156,32 @@ impl HttpEndpoint {
             response.headers_mut().insert(name, HeaderValue::from_static(value));
         }
         response
+    }
+
+    /// Returns the token of single sign-on. It precedes a password that the browser has cached.
+    fn token(&self, headers: &http::HeaderMap) -> Option<String> {
+        self.login.as_ref()?.token(headers)
+    }
+
+    async fn authenticate(
+        &self,
+        broker: &Broker,
+        headers: &http::HeaderMap,
+        peer: &PeerInfo,
+    ) -> Result<Session, Error> {
+        if !broker.authenticator().is_enabled() {
+            return Ok(broker.session(Listener::unnamed(Protocol::Http), Client::anonymous()));
+        }
+        let authorization = match self.token(headers) {
+            Some(token) => Authorization::Token(token),
+            None => Authorization::from_headers(headers)?,
+        };
+        let credentials = authorization.credentials(peer);
+        // This precedes every renewal of a token, so it must not count as a failed login.
+        if self.login.is_some() && matches!(credentials, Credentials::Missing) {
+            return Err(Error::new(Kind::Denied, Code::NOT_AUTHENTICATED, "you are not logged in"));
+        }
+        Ok(open_session(broker, credentials, peer).await?.0)
     }
 
     /// Returns the 503 response of a starting node. The `Refresh` header makes browsers retry.
@@ -169,6 +226,7 @@ impl HttpEndpoint {
             query: head.uri.query().unwrap_or_default(),
             body: body.as_ref().map(|(bytes, _)| &bytes[..]).unwrap_or_default(),
             ready: &self.ready,
+            can_log_out: self.token(&head.headers).is_some(),
             read_refusal: refusal(Mode::Read),
             write_refusal: refusal(Mode::Full),
         };
@@ -194,36 +252,4 @@ fn static_file(path: &str) -> Response<Bytes> {
         return build_response(StatusCode::NOT_FOUND, TEXT, text);
     };
     build_response(StatusCode::OK, content_type, text)
-}
-
-/// Authenticates a request, with the same rules as the other protocols.
-async fn authenticate(
-    broker: &Broker,
-    headers: &http::HeaderMap,
-    peer: &PeerInfo,
-) -> Result<Session, Error> {
-    let client = if broker.authenticator().is_enabled() {
-        let authorization = Authorization::from_headers(headers)?;
-        let from = peer.remote_address().map(|from| from.ip());
-        let authenticator = broker.authenticator().with_protocol(Protocol::Http.name());
-        let identity = authenticator.authenticate(authorization.credentials(peer), from).await?;
-        peer.charge_to(&identity.client)?;
-        identity.client
-    } else {
-        Client::anonymous()
-    };
-    Ok(broker.session(Listener::unnamed(Protocol::Http), client))
-}
-
-pub(crate) fn build_response(
-    status: StatusCode,
-    content_type: &'static str,
-    body: impl Into<Bytes>,
-) -> Response<Bytes> {
-    let mut response = Response::new(body.into());
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response
 }

@@ -52,6 +52,12 @@ pub(crate) fn is_json(headers: &HeaderMap) -> bool {
     essence.trim().eq_ignore_ascii_case("application/json")
 }
 
+/// Whether a POST comes from the console's own page, or from no browser.
+pub(crate) fn is_own_post(headers: &HeaderMap) -> bool {
+    is_json(headers)
+        && !is_cross_site(text(headers, header::HOST.as_str()).unwrap_or_default(), headers)
+}
+
 /// Returns a header's value; empty if it is not ASCII.
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())

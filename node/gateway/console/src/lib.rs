@@ -7,8 +7,9 @@
 //! | module | contents |
 //! |---|---|
 //! | `serve` | the HTTP server |
-//! | `endpoint` | routing and authentication |
-//! | `errors` | mapping of broker errors to status codes |
+//! | `endpoint`, `session` | routing and authentication |
+//! | `login` | login and logout through OpenID Connect |
+//! | `response`, `errors` | responses, and the status codes of broker errors |
 //! | `options` | settings |
 //! | `guard` | the console's mode, and protection against other sites |
 //! | `assets` | static files: the document, style sheet and script |
@@ -16,23 +17,29 @@
 //! | `views` | the data and actions of each page, as JSON under `/api/` |
 //! | `list` | server-side search, sorting and pagination |
 //! | `content` | previews of keys, values and headers |
+//! | `encoding` | encoding of sent messages with their destination's schema |
 //!
 //! The pages are Preact components in `web/src/pages`.
 
 mod assets;
 mod content;
+mod encoding;
 mod endpoint;
 mod errors;
 mod guard;
 mod list;
+mod login;
 mod options;
 mod request;
+mod response;
 mod serve;
+mod session;
 mod views;
 
 #[cfg(test)]
 mod tests;
 
 pub use self::endpoint::{HttpEndpoint, ReadinessCheck};
+pub use self::login::Login;
 pub use self::options::{Mode, Options};
 pub use self::serve::{Limits, serve};

@@ -1,7 +1,12 @@
 //! Settings of the web console.
 
+use std::net::IpAddr;
+use std::path::PathBuf;
+
 use documented::DocumentedFields;
+use kontiki_broker::access;
 use kontiki_broker::activity::history::BYTES_MIN;
+use reqwest::Url;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Settings of the web console.
@@ -22,11 +27,34 @@ pub struct Options {
     /// record nothing. An idle queue needs about 350 bytes, and one that always changes 35 KiB. At
     /// the limit, deleted objects are dropped first, then idle ones, then those with low peaks.
     pub history_bytes_max: usize,
+    /// The URL at which users open the console, such as `https://ops.example.com/kontiki/`. Its
+    /// host is allowed, and a proxy need not remove its path. Required with `oidc_client_id`.
+    pub url: Option<String>,
+    /// The console's client id at the OpenID provider `access.token_issuer`. Setting it enables
+    /// single sign-on. If it equals `access.token_audience`, the ID token identifies the user, and
+    /// otherwise the access token. Default: none.
+    pub oidc_client_id: Option<String>,
+    /// File with the client's secret, read at startup. Default: none, for a public client.
+    pub oidc_client_secret_file: Option<PathBuf>,
+    /// The scopes to request, separated by spaces. Some providers renew a login only with
+    /// `offline_access`. Default "openid profile email".
+    pub oidc_scopes: String,
+    /// File with the CA certificates (PEM) that verify the provider. Default: those of the system.
+    pub oidc_authority_file: Option<PathBuf>,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { mode: Mode::default(), allowed_hosts: Vec::new(), history_bytes_max: 32 << 20 }
+        Self {
+            mode: Mode::default(),
+            allowed_hosts: Vec::new(),
+            history_bytes_max: 32 << 20,
+            url: None,
+            oidc_client_id: None,
+            oidc_client_secret_file: None,
+            oidc_scopes: "openid profile email".to_owned(),
+            oidc_authority_file: None,
+        }
     }
 }
 
@@ -62,6 +90,11 @@ impl Options {
     /// # Errors
     /// Returns the name of the first invalid setting, and the reason.
     pub fn validate(&self) -> Result<(), (&'static str, String)> {
+        if self.url.is_some() && self.public_url().is_none() {
+            let reason = "must be an http or https URL without credentials, query or fragment, \
+                          whose path has only letters, digits and -._~/ and is not /api or /auth";
+            return Err(("url", reason.to_owned()));
+        }
         if (1..BYTES_MIN).contains(&self.history_bytes_max) {
             let reason =
                 format!("is {}, expected 0 or at least {BYTES_MIN}", self.history_bytes_max);
@@ -76,6 +109,55 @@ impl Options {
             Err(("allowed_hosts", format!("contains {host:?}, expected {expected}")))
         })
     }
+
+    /// Checks that single sign-on has the settings that it needs.
+    ///
+    /// # Errors
+    /// As [`validate`](Self::validate).
+    pub fn validate_login(&self, access: &access::Options) -> Result<(), (&'static str, String)> {
+        let Some(client_id) = &self.oidc_client_id else {
+            let has_files =
+                self.oidc_client_secret_file.is_some() || self.oidc_authority_file.is_some();
+            let reason = "is required with the other console.oidc settings";
+            return if has_files { Err(("oidc_client_id", reason.to_owned())) } else { Ok(()) };
+        };
+        let has_issuer = access.token_issuer.as_deref().and_then(secure_url).is_some();
+        let needs = [
+            (!client_id.is_empty(), "a value that is not empty"),
+            (self.url.is_some(), "console.url"),
+            (access.enabled, "access.enabled"),
+            (access.jwks_file.is_some(), "access.jwks_file"),
+            (access.token_audience.is_some(), "access.token_audience"),
+            (has_issuer, "an https URL in access.token_issuer"),
+            (self.oidc_scopes.split(' ').any(|it| it == "openid"), "openid in console.oidc_scopes"),
+        ];
+        let missing: Vec<_> = needs.iter().filter(|(is_met, _)| !is_met).map(|it| it.1).collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(("oidc_client_id", format!("requires {}", missing.join(", "))))
+    }
+
+    /// Returns `url` with a final slash, if it is set and valid.
+    #[must_use]
+    pub fn public_url(&self) -> Option<Url> {
+        let url = Url::parse(&format!("{}/", self.url.as_ref()?.trim_end_matches('/'))).ok()?;
+        let path = url.path();
+        let is_valid = matches!(url.scheme(), "http" | "https")
+            && url.as_str() == url.origin().ascii_serialization() + path
+            && path.chars().all(|c| c.is_ascii_alphanumeric() || "-._~/".contains(c))
+            && !path.contains("//")
+            && !matches!(path, "/api/" | "/auth/");
+        is_valid.then_some(url)
+    }
+}
+
+/// Parses a URL to which secrets may be sent: one with TLS, or on the loopback interface.
+pub(crate) fn secure_url(text: &str) -> Option<Url> {
+    let url = Url::parse(text).ok()?;
+    let host = url.host_str()?.trim_matches(['[', ']']);
+    let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
+    (url.scheme() == "https" || (url.scheme() == "http" && is_local)).then_some(url)
 }
 
 /// Accepts a list, or comma-separated text as in an environment variable.

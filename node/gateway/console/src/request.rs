@@ -25,6 +25,8 @@ pub(crate) struct ViewRequest<'a> {
     /// The body of a POST.
     pub(crate) body: &'a [u8],
     pub(crate) ready: &'a ReadinessCheck,
+    /// Whether the user logged in through single sign-on.
+    pub(crate) can_log_out: bool,
     /// The reason why routes with message contents would refuse this browser.
     pub(crate) read_refusal: Option<String>,
     /// The reason why routes that make changes would refuse this browser.

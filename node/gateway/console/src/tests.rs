@@ -4,10 +4,13 @@
 mod access;
 mod connections;
 mod console;
+mod decoding;
 mod events;
 mod exchanges;
+mod forms;
 mod groups;
 mod history;
+mod login;
 mod messages;
 mod node;
 mod probes;

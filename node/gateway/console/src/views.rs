@@ -7,6 +7,7 @@ mod connections;
 mod deadline;
 mod events;
 mod exchanges;
+mod forms;
 mod groups;
 mod health;
 mod history;
@@ -38,6 +39,7 @@ pub(crate) fn routes() -> impl Iterator<Item = &'static Route> {
         connections::ROUTES,
         events::ROUTES,
         exchanges::ROUTES,
+        forms::ROUTES,
         groups::ROUTES,
         history::ROUTES,
         messages::ROUTES,

@@ -182,13 +182,14 @@ fn user_to_wire(user: &User) -> v1::UserDescription {
 }
 
 /// Maps each permission in the API to the permission in a stored rule.
-const RIGHTS: [(v1::Right, Right); 6] = [
+const RIGHTS: [(v1::Right, Right); 7] = [
     (v1::Right::Read, Right::Read),
     (v1::Right::Write, Right::Write),
     (v1::Right::Create, Right::Create),
     (v1::Right::Alter, Right::Alter),
     (v1::Right::Delete, Right::Delete),
     (v1::Right::Describe, Right::Describe),
+    (v1::Right::Browse, Right::Browse),
 ];
 
 /// Maps each resource kind in the API to the kind in a stored rule.

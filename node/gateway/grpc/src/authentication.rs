@@ -27,23 +27,20 @@ pub(super) struct CallAuthenticator {
     listener: Listener,
     options: Arc<Options>,
     fetch_count: Arc<AtomicUsize>,
-    /// The session that all calls share if authentication is disabled.
-    anonymous: Option<Arc<Service>>,
+    /// The client of all calls if authentication is disabled.
+    anonymous: Option<Client>,
 }
 
 impl CallAuthenticator {
     pub(super) fn new(broker: Broker, listener: Listener, options: &Options) -> Arc<Self> {
         let (options, fetch_count) = (Arc::new(options.clone()), Arc::default());
-        let requires_authentication = broker.authenticator().is_enabled();
-        let mut authenticator = Self { broker, listener, options, fetch_count, anonymous: None };
-        if !requires_authentication {
-            authenticator.anonymous = Some(authenticator.service(Client::anonymous()));
-        }
-        Arc::new(authenticator)
+        let anonymous = (!broker.authenticator().is_enabled()).then(Client::anonymous);
+        Arc::new(Self { broker, listener, options, fetch_count, anonymous })
     }
 
-    fn service(&self, client: Client) -> Arc<Service> {
+    fn service(&self, client: Client, peer_info: &PeerInfo) -> Arc<Service> {
         let session = self.broker.session(self.listener.clone(), client);
+        let session = session.with_address(peer_info.remote_address());
         let (options, fetch_count) = (Arc::clone(&self.options), Arc::clone(&self.fetch_count));
         Arc::new(Service { session, options, fetch_count })
     }
@@ -55,7 +52,7 @@ impl CallAuthenticator {
         entry: AuthenticatedClient,
     ) -> Result<Arc<Service>, Error> {
         peer_info.charge_to(&entry.client)?;
-        Ok(self.service(entry.client))
+        Ok(self.service(entry.client, peer_info))
     }
 
     /// Authenticates a call if that needs no slow check, for example from cached credentials.
@@ -64,10 +61,10 @@ impl CallAuthenticator {
         &self,
         request: &http::Request<Body>,
     ) -> Result<Option<Arc<Service>>, Error> {
-        if let Some(anonymous) = &self.anonymous {
-            return Ok(Some(Arc::clone(anonymous)));
-        }
         let peer_info = peer_info(request);
+        if let Some(anonymous) = &self.anonymous {
+            return Ok(Some(self.service(anonymous.clone(), &peer_info)));
+        }
         let authorization = Authorization::from_headers(request.headers())?;
         let remote = peer_info.remote_address().map(|remote| remote.ip());
         let entry = self

@@ -1,5 +1,6 @@
 //! `kontiki.v1.Cluster`: membership, shard placement, health and feature level.
 
+mod diagnose;
 mod moves;
 
 use kontiki_broker::Error;
@@ -19,6 +20,7 @@ use super::{Service, fields};
 calls! {
     impl Cluster {
         timed self::describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+        timed diagnose::diagnose(DiagnoseRequest) -> DiagnoseResponse;
         timed self::add_node(AddNodeRequest) -> AddNodeResponse;
         timed self::remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
         timed self::keep_node(KeepNodeRequest) -> KeepNodeResponse;
@@ -266,14 +268,17 @@ fn shard_health_to_wire(shard: &ShardDescription) -> v1::ShardHealth {
     }
 }
 
-fn problem_to_wire(problem: Problem) -> v1::Problem {
-    let severity = match problem.kind.severity() {
+fn severity_to_wire(severity: Severity) -> v1::Severity {
+    match severity {
         Severity::Notice => v1::Severity::Notice,
         Severity::Warning => v1::Severity::Warning,
         Severity::Critical => v1::Severity::Critical,
-    };
+    }
+}
+
+fn problem_to_wire(problem: Problem) -> v1::Problem {
     v1::Problem {
-        severity: severity.into(),
+        severity: severity_to_wire(problem.kind.severity()).into(),
         kind: problem.kind.name().to_owned(),
         text: problem.text,
         advice: problem.advice,

@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use kontiki_proto::latest::access_server::AccessServer;
 use kontiki_proto::latest::backup_server::BackupServer;
 use kontiki_proto::latest::cluster_server::ClusterServer;
+use kontiki_proto::latest::definitions_server::DefinitionsServer;
 use kontiki_proto::latest::events_server::EventsServer;
 use kontiki_proto::latest::exchanges_server::ExchangesServer;
 use kontiki_proto::latest::feeds_server::FeedsServer;
@@ -36,6 +37,7 @@ const NAMES: &[&str] = &[
     "",
     <LogServer<Service> as NamedService>::NAME,
     <LookupsServer<Service> as NamedService>::NAME,
+    <DefinitionsServer<Service> as NamedService>::NAME,
     <MirrorsServer<Service> as NamedService>::NAME,
     <TrackingServer<Service> as NamedService>::NAME,
     <QueueServer<Service> as NamedService>::NAME,

@@ -14,7 +14,7 @@
 //! | `transactions` | units of work, and the administration of transactions |
 //! | `events` | event stores |
 //! | `schemas`, `conversion` | the schema registry, and converted values for readers |
-//! | `topics`, `cluster`, `access`, `backup` | administration |
+//! | `topics`, `cluster`, `access`, `backup`, `definitions` | administration |
 //! | `authentication` | credentials and sessions |
 //! | `call` | the wrapper around the handlers of all methods |
 //! | `fields`, `deadline` | field validation and call deadlines |
@@ -40,6 +40,7 @@ mod call;
 mod cluster;
 mod conversion;
 mod deadline;
+mod definitions;
 mod error;
 mod events;
 mod exchange;

@@ -215,6 +215,7 @@ mod tests {
                 "kontiki.v1.Access",
                 "kontiki.v1.Backup",
                 "kontiki.v1.Cluster",
+                "kontiki.v1.Definitions",
                 "kontiki.v1.Events",
                 "kontiki.v1.Exchanges",
                 "kontiki.v1.Feeds",

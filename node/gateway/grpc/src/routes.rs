@@ -7,6 +7,7 @@ use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_proto::latest::access_server::AccessServer;
 use kontiki_proto::latest::backup_server::BackupServer;
 use kontiki_proto::latest::cluster_server::ClusterServer;
+use kontiki_proto::latest::definitions_server::DefinitionsServer;
 use kontiki_proto::latest::events_server::EventsServer;
 use kontiki_proto::latest::exchanges_server::ExchangesServer;
 use kontiki_proto::latest::feeds_server::FeedsServer;
@@ -60,6 +61,7 @@ pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Rout
         .add_service(service!(layers, ClusterServer, admin_bytes_max))
         .add_service(service!(layers, AccessServer, admin_bytes_max))
         .add_service(service!(layers, SchemasServer, options.message_bytes_max))
+        .add_service(service!(layers, DefinitionsServer, options.message_bytes_max))
         .add_service(service!(layers, BackupServer, options.message_bytes_max));
     add_standard_services(routes, &layers, options).prepare()
 }

@@ -27,6 +27,7 @@ mod topic_partitions;
 pub(crate) mod update_features;
 
 pub use self::configs::mirror::mirror_spec;
+pub use self::configs::stored::check_stored_config;
 
 use std::collections::BTreeMap;
 

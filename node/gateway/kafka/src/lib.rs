@@ -58,7 +58,7 @@ use kontiki_gateway::accept::Acceptor;
 use kontiki_gateway::connection::Connection;
 use tokio::sync::watch;
 
-pub use self::admin::mirror_spec;
+pub use self::admin::{check_stored_config, mirror_spec};
 pub use self::connection::{Socket, serve_connection};
 use self::failed_batches::FailedBatches;
 pub use self::options::Options;

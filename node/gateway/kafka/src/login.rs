@@ -161,7 +161,8 @@ impl Caller {
             authentication.session = broker.session(self.gateway.listener.clone(), client);
             authentication.epoch = epoch;
         }
-        Ok((authentication.session.clone(), authentication.session.throttle_delay()))
+        let session = authentication.session.clone().with_address(self.line.remote_address());
+        Ok((session, authentication.session.throttle_delay()))
     }
 
     /// Handles a `SaslHandshake` or `SaslAuthenticate` request.

@@ -36,8 +36,11 @@ impl Authenticator {
         peer: &PeerInfo,
     ) -> Result<Session, Error> {
         let authenticator = self.broker.authenticator();
+        let session = |client| {
+            self.broker.session(self.listener.clone(), client).with_address(peer.remote_address())
+        };
         if !authenticator.is_enabled() {
-            return Ok(self.broker.session(self.listener.clone(), Client::anonymous()));
+            return Ok(session(Client::anonymous()));
         }
         let authorization = Authorization::from_headers(headers)?;
         let remote = peer.remote_address().map(|remote| remote.ip());
@@ -49,7 +52,7 @@ impl Authenticator {
             verifier.authenticate(authorization.credentials(peer), remote).await?
         };
         peer.charge_to(&entry.client)?;
-        Ok(self.broker.session(self.listener.clone(), entry.client))
+        Ok(session(entry.client))
     }
 }
 

@@ -6,9 +6,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kontiki_amqp::message;
 use kontiki_amqp::topology::{Queue, QueueType, VirtualHost};
-use kontiki_broker::Principal;
 use kontiki_broker::exchanges::Publish;
-use kontiki_broker::queues::{Action, MESSAGES_MAX, Message, Receive, Settle};
+use kontiki_broker::queues::{Action, DeliveryState, MESSAGES_MAX, Message, Receive, Settle};
+use kontiki_broker::{Operation, Principal};
 use serde_json::{Value, json};
 
 use crate::response::{ApiError, Result};
@@ -17,6 +17,9 @@ use crate::{exchanges, fields, properties};
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 /// A `get` stops receiving messages once they reach this total size, including their headers.
 const GET_BYTES_MAX: usize = 8 << 20;
+/// A `get` that only browses looks for available messages in this many pages of this size.
+const PEEK_PAGES_MAX: usize = 100;
+const PEEK_MESSAGES: u32 = 200;
 
 pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) -> Result<Value> {
     let exchange = exchanges::name(exchange);
@@ -71,14 +74,26 @@ pub(crate) async fn get(host: &VirtualHost, name: &str, body: &Value) -> Result<
     };
     let truncate =
         if body["truncate"].is_null() { usize::MAX } else { fields::number(body, "truncate")? };
-    let messages = receive_messages(host, &queue, fields::number(body, "count")?).await?;
+    let (count, session) = (fields::number(body, "count")?, host.session());
+    // A user who may only browse sees the same messages, without a delivery.
+    let browses = matches!(action, Action::Release { .. })
+        && !session.can(Operation::Receive, &queue.native)
+        && session.can(Operation::Peek, &queue.native);
+    let messages = match browses {
+        true => peek_messages(host, &queue, count).await?,
+        false => receive_messages(host, &queue, count).await?,
+    };
     if messages.is_empty() {
         return Ok(Vec::new());
     }
-    let (remaining, _) = Box::pin(host.counts(&queue)).await?;
-    let settle = |one: &Message| Settle { receipt: one.receipt.clone(), action, cause: None };
-    // A message that cannot be settled is redelivered when its lease expires.
-    Box::pin(host.session().settle(&queue.native, messages.iter().map(settle).collect())).await?;
+    let mut remaining = Box::pin(host.counts(&queue)).await?.0 as usize;
+    if browses {
+        remaining = remaining.saturating_sub(messages.len());
+    } else {
+        let settle = |one: &Message| Settle { receipt: one.receipt.clone(), action, cause: None };
+        // A message that cannot be settled is redelivered when its lease expires.
+        Box::pin(session.settle(&queue.native, messages.iter().map(settle).collect())).await?;
+    }
     let rows = messages.iter().zip((0..messages.len()).rev()).map(|(message, behind)| {
         let delivery = message::delivery(message);
         let bytes = &delivery.body[..delivery.body.len().min(truncate)];
@@ -89,7 +104,7 @@ pub(crate) async fn get(host: &VirtualHost, name: &str, body: &Value) -> Result<
         json!({
             "exchange": delivery.exchange,
             "routing_key": delivery.routing_key.as_deref().unwrap_or(name),
-            "redelivered": delivery.redelivered, "message_count": remaining as usize + behind,
+            "redelivered": delivery.redelivered, "message_count": remaining + behind,
             "properties": properties::to_json(&delivery.properties),
             "payload": payload, "payload_encoding": encoding, "payload_bytes": delivery.body.len(),
         })
@@ -109,6 +124,22 @@ async fn receive_messages(host: &VirtualHost, queue: &Queue, count: usize) -> Re
         }
         bytes += batch.iter().map(message_bytes).sum::<usize>();
         all.extend(batch);
+    }
+    Ok(all)
+}
+
+async fn peek_messages(host: &VirtualHost, queue: &Queue, count: usize) -> Result<Vec<Message>> {
+    let (count, mut all, mut bytes, mut next) = (count.min(MESSAGES_MAX), Vec::new(), 0, Some(0));
+    for _ in 0..PEEK_PAGES_MAX {
+        let Some(from) = next.filter(|_| all.len() < count && bytes < GET_BYTES_MAX) else { break };
+        let page = Box::pin(host.session().peek(&queue.native, from, PEEK_MESSAGES)).await;
+        let page = page.map_err(|error| host.queue_error(&queue.name, error))?;
+        let available = page.messages.into_iter().filter(|it| it.1 == DeliveryState::Available);
+        for (message, _) in available.take(count - all.len()) {
+            bytes += message_bytes(&message);
+            all.push(Message { acquired: message.acquired.saturating_add(1), ..message });
+        }
+        next = page.next;
     }
     Ok(all)
 }

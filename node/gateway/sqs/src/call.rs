@@ -111,7 +111,8 @@ impl<'a> RequestContext<'a> {
                 }
                 Some(Effect::Allow) if !client.allowed(permission, Kind::Queue, name) => {
                     let client = client.with_right(permission, Kind::Queue, name);
-                    Cow::Owned(broker.session(listener.clone(), client))
+                    let session = broker.session(listener.clone(), client);
+                    Cow::Owned(session.with_address(self.session.address()))
                 }
                 Some(Effect::Allow | Effect::Deny) | None => Cow::Borrowed(self.session),
             };

@@ -100,7 +100,8 @@ async fn execute(
     let input = Input::new(&parameters, out.protocol());
     let action = parse_action(head, input)?;
     out.begin(action);
-    let session = &gateway.broker.session(gateway.listener.clone(), client);
+    let session = gateway.broker.session(gateway.listener.clone(), client);
+    let session = &session.with_address(peer.info.remote_address());
     let call =
         &RequestContext { gateway, session, head, is_encrypted: peer.is_encrypted, action, input };
     match action {

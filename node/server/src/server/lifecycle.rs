@@ -93,7 +93,7 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
     background.spawn(crate::heap::run());
     let (stop, stopped) = watch::channel(false);
     let mut tasks = JoinSet::new();
-    let pages = http_handlers(&config, &metrics, &state);
+    let pages = http_handlers(&config, &metrics, &state)?;
     let limits = listeners::http_limits(&config.server.http);
     let serving = kontiki_console::serve(listeners.http, pages, limits, stopped.clone());
     tasks.spawn(async move {
@@ -240,7 +240,11 @@ fn port(listener: &ClientListener) -> Port {
     Port::new(protocol, &listener.acceptor)
 }
 
-fn http_handlers(config: &Config, metrics: &Metrics, state: &LifecycleState) -> HttpEndpoint {
+fn http_handlers(
+    config: &Config,
+    metrics: &Metrics,
+    state: &LifecycleState,
+) -> Result<HttpEndpoint, Failure> {
     let for_metrics = state.clone();
     metrics.shards(Arc::new(move || for_metrics.statuses()), config.server.http.shards_max);
     let (for_readiness, state, metrics) = (state.clone(), state.clone(), metrics.clone());
@@ -248,13 +252,16 @@ fn http_handlers(config: &Config, metrics: &Metrics, state: &LifecycleState) -> 
     for address in [config.node.client_address(), config.node.peer_address()] {
         options.allowed_hosts.extend(address.rsplit_once(':').map(|(host, _)| host.to_owned()));
     }
-    HttpEndpoint {
+    let url = options.public_url();
+    options.allowed_hosts.extend(url.and_then(|url| url.host_str().map(str::to_owned)));
+    Ok(HttpEndpoint {
         node: config.node.id,
         metrics: Arc::new(move || metrics.render()),
         ready: Arc::new(move || for_readiness.ready()),
         broker: Arc::new(move || state.broker.get().cloned()),
         options: Arc::new(options),
-    }
+        login: preflight::console_login(config)?.map(Arc::new),
+    })
 }
 
 /// The name under which a failure is reported if this node's data directory conflicts with the

@@ -31,7 +31,11 @@ struct Masks {
 impl Masks {
     fn add(&mut self, rule: &Rule, kind: Kind) {
         let side = if rule.allow { &mut self.allowed } else { &mut self.denied };
-        side[kind as usize].0 |= rule.rights.0;
+        // Reading a topic or a schema consumes nothing, so browsing one is the same.
+        let reads = rule.rights.has(Right::Browse) && matches!(kind, Kind::Topic | Kind::Subject);
+        let rights = if reads { rule.rights.with(Right::Read) } else { rule.rights };
+        let rights = if rights.has(Right::Read) { rights.with(Right::Browse) } else { rights };
+        side[kind as usize].0 |= rights.0;
     }
 }
 
@@ -221,6 +225,7 @@ impl Grants {
             Right::Describe => is_implied_by(!(CREATE_ONLY.0 | DELETE_ONLY.0)),
             Right::Create => left.has(right) || is_implied_by(CREATE_ONLY.0),
             Right::Delete => left.has(right) || is_implied_by(DELETE_ONLY.0),
+            Right::Browse => left.has(right) || left.has(Right::Read),
             Right::Read | Right::Write | Right::Alter => left.has(right),
         }
     }

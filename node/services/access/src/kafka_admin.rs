@@ -94,7 +94,10 @@ impl Authenticator {
     }
 
     /// Rejects an ACL that is invalid, or that denies something and would not be enforced.
-    fn check_acl(&self, acl: &Acl) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// The error names the reason.
+    pub fn check_acl(&self, acl: &Acl) -> Result<(), Error> {
         acls::check(acl, self.node().feature_level())?;
         if acl.allow {
             return Ok(());

@@ -65,7 +65,7 @@ pub use self::password::{is_rabbitmq_hash_of, parse_imported, rabbitmq_hash};
 pub use self::pattern::Pattern;
 pub use self::permissions::Permission;
 pub use self::rate_limit::RateLimit;
-pub use self::rules::format_rule;
+pub use self::rules::{check_rule, format_rule};
 pub use self::scope::Scope;
 pub use self::scram::Scram;
 pub use self::usage::{ConnectionPermit, Usage};

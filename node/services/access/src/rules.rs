@@ -11,6 +11,15 @@ use crate::Scope;
 
 const SYNTAX: &str = "use an exact name, or a prefix followed by a single *";
 
+/// Validates a rule against `catalog`, without adding it.
+///
+/// # Errors
+/// The feature level is too low for the rule, or it is a deny rule that matches nothing.
+pub fn check_rule(rule: &Rule, catalog: &Catalog) -> Result<(), Error> {
+    check_level(rule, catalog.cluster().ok_or_else(Error::not_ready)?.feature_level)?;
+    check_effect(rule, || matches_existing(rule, catalog))
+}
+
 /// Formats a rule in command-line syntax, such as `deny role:crew read,write topic orders.*`.
 #[must_use]
 pub fn format_rule(rule: &Rule) -> String {
@@ -46,9 +55,16 @@ pub(crate) fn check_level(rule: &Rule, current: FeatureLevel) -> Result<(), Erro
         [(Kind::Transaction, FeatureLevel::TRANSACTIONS), (Kind::Subject, FeatureLevel::SCHEMAS)];
     let is_too_new =
         |(kind, needed): &(Kind, FeatureLevel)| rule.kind == Some(*kind) && current < *needed;
-    let Some((kind, needed)) = newer.into_iter().find(is_too_new) else { return Ok(()) };
+    let browses = rule.rights != Rights::ALL && rule.rights.has(Right::Browse);
+    let (subject, needed) = match newer.into_iter().find(is_too_new) {
+        Some((kind, needed)) => (format!("{kind}s"), needed),
+        None if browses && current < FeatureLevel::BROWSING => {
+            ("browsing".to_owned(), FeatureLevel::BROWSING)
+        }
+        None => return Ok(()),
+    };
     let detail = format!(
-        "rules for {kind}s require feature level {needed}, but the cluster is at {current}: \
+        "rules for {subject} require feature level {needed}, but the cluster is at {current}: \
          upgrade all nodes, then run `kontiki cluster raise-feature-level`"
     );
     Err(Error::new(ErrorKind::Conflict, Code::UNSUPPORTED, detail))
@@ -64,6 +80,11 @@ pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let reason = match rule.kind.and_then(Scope::of) {
         _ if rule.allow => return Ok(()),
+        _ if rule.rights.has(Right::Browse) && !rule.rights.has(Right::Read) => {
+            let detail = "denying only browse hides nothing, because read shows the same \
+                          contents: deny read, which includes browse";
+            return Err(Error::new(ErrorKind::Invalid, Code::INVALID_FIELD, detail));
+        }
         Some(scope) if scope.is_subject_of(rule) => return Ok(()),
         Some(scope) => format!("{} rules have no resource name; omit it", scope.kind()),
         None if rule.names == ResourceNames::Exact(String::new()) => {

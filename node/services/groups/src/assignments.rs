@@ -52,15 +52,11 @@ impl Groups {
         }
     }
 
-    /// Extends `positions` with the subscribed partitions that it lacks. These get no committed
-    /// offset.
-    pub(crate) fn add_uncommitted(&self, group: &GroupDescription, positions: &mut Vec<Position>) {
-        // Other protocol types, such as that of Kafka Connect, have metadata in other formats.
-        if group.protocol_type != PROTOCOL_TYPE {
-            return;
-        }
+    /// Returns the names of the topics that a group's members subscribe to.
+    pub(crate) fn subscribed_topics(&self, group: &GroupDescription) -> BTreeSet<String> {
         let (mut names, mut ids) = (BTreeSet::new(), BTreeSet::new());
-        for member in &group.members {
+        // Other protocol types, such as that of Kafka Connect, have metadata in other formats.
+        for member in group.members.iter().filter(|_| group.protocol_type == PROTOCOL_TYPE) {
             names.extend(member.subscription.topics.iter().map(String::as_str));
             let classic = ClassicSubscription::decode(&member.metadata);
             names.extend(classic.into_iter().flat_map(|subscription| subscription.topics));
@@ -68,9 +64,25 @@ impl Groups {
             // member's target assignment.
             ids.extend(member.target.0.iter().map(|at| at.topic));
         }
+        self.node.catalog.read(|catalog| {
+            let matched =
+                ids.iter().filter_map(|id| catalog.topic(*id)).filter(|it| it.is_active());
+            matched.map(|it| it.name.clone()).chain(names.iter().map(|it| (*it).into())).collect()
+        })
+    }
+
+    /// Extends `positions` with the partitions that it lacks, in the topics that members subscribe
+    /// to, or have committed in before they left. These get no committed offset.
+    pub(crate) fn add_uncommitted(&self, group: &GroupDescription, positions: &mut Vec<Position>) {
+        let mut names = self.subscribed_topics(group);
+        // Some clients commit only in partitions that they have read from. In a group that never
+        // had members, clients choose their partitions, and may omit others on purpose.
+        if group.members.is_empty() && group.epoch > 0 {
+            let by_topic = positions.chunk_by(|one, next| one.topic == next.topic);
+            names.extend(by_topic.map(|same| same[0].topic.clone()));
+        }
         let counts: BTreeMap<String, usize> = self.node.catalog.read(|catalog| {
-            let named = names.iter().filter_map(|name| catalog.topic_named(name));
-            let topics = named.chain(ids.iter().filter_map(|id| catalog.topic(*id)));
+            let topics = names.iter().filter_map(|name| catalog.topic_named(name));
             let topics = topics.filter(|topic| topic.is_active() && topic.queue.is_none());
             topics.map(|topic| (topic.name.clone(), topic.partitions.len())).collect()
         });

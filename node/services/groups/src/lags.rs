@@ -137,9 +137,9 @@ async fn collect_shard(
         let lag = GroupLag { has_members, had_members, used_ms, ..GroupLag::default() };
         let mut named = groups.with_topic_names(committed);
         // Normally, lag covers only partitions with a committed offset: in the others, the group
-        // may have skipped old records on purpose. If it has no commits at all, count the
-        // uncommitted partitions too.
-        if named.is_empty() {
+        // may have skipped old records on purpose. If it has no commits at all or no members, count
+        // the uncommitted partitions too.
+        if named.is_empty() || !has_members {
             match Coordinator::load(Limits::default(), head.epoch, &members, 0) {
                 Ok(stored) => groups.add_uncommitted(&stored.describe(), &mut named),
                 Err(error) => tracing::debug!(group = name, %error, "failed to decode members"),

@@ -258,8 +258,7 @@ impl Groups {
     }
 
     /// Returns a page of a group's lag per partition, starting after `after`, and whether more
-    /// follow. A partition is listed if its topic passes `visible`, and the group has committed an
-    /// offset in it or subscribes to it.
+    /// follow. A partition is listed if its topic passes `visible`, and the group reads it.
     ///
     /// # Errors
     /// The group's coordinator is unavailable.

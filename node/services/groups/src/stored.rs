@@ -1,6 +1,8 @@
 //! Reads the groups of a shard from the local replica, for statistics. It sends no request and
 //! starts no coordinator, and the result may be slightly out of date.
 
+use std::collections::BTreeSet;
+
 use kontiki_raft::Shard;
 use kontiki_state::group::read;
 use kontiki_storage::Error;
@@ -25,6 +27,8 @@ pub struct StoredPositions {
     pub is_rebalancing: bool,
     /// The partitions that [`Groups::lag`] covers, sorted by topic and partition.
     pub positions: Vec<Position>,
+    /// The topics that members subscribe to; empty if there are none, or they are unknown.
+    pub subscribed: BTreeSet<String>,
 }
 
 impl Groups {
@@ -42,7 +46,8 @@ impl Groups {
         for (group, head) in read::groups(view.as_ref(), space, after, PAGE_GROUPS_MAX)? {
             let committed = read::all_committed(view.as_ref(), space, &group)?;
             let (mut positions, mut is_rebalancing) = (self.with_topic_names(committed), false);
-            if head.members > 0
+            let mut subscribed = BTreeSet::new();
+            if (head.members > 0 || head.epoch > 0)
                 && let Some((_, members)) = read::group(view.as_ref(), space, &group)?
                 && let Ok(stored) = Coordinator::load(Limits::default(), head.epoch, &members, 0)
             {
@@ -50,10 +55,17 @@ impl Groups {
                 is_rebalancing =
                     !matches!(description.state, GroupState::Stable | GroupState::Empty);
                 self.add_uncommitted(&description, &mut positions);
+                subscribed = self.subscribed_topics(&description);
             }
             positions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
             count += positions.len();
-            page.push(StoredPositions { group, members: head.members, is_rebalancing, positions });
+            page.push(StoredPositions {
+                group,
+                members: head.members,
+                is_rebalancing,
+                positions,
+                subscribed,
+            });
             if count >= PAGE_POSITIONS_MAX {
                 break;
             }

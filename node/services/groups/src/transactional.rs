@@ -110,7 +110,17 @@ impl Groups {
             );
             return Err(Error::new(Kind::Unavailable, Code::TRANSACTION_CONTENDED, detail));
         }
-        self.commit(group, Committer::default(), offsets, Routing::Forward).await
+        match self.commit(group, Committer::default(), offsets, Routing::Forward).await {
+            // The coordinator treats a reset as a commit by a client that is not a member.
+            Err(error) if error.code == Code::GROUP_UNKNOWN_MEMBER => {
+                let detail = format!(
+                    "group {group:?} has active members, which would overwrite the new offsets: \
+                     stop its consumers, then try again"
+                );
+                Err(Error::new(Kind::Conflict, Code::GROUP_NOT_EMPTY, detail))
+            }
+            result => result,
+        }
     }
 
     /// Returns the positions of all partitions in `found`, sorted by name. Partitions of deleted

@@ -15,7 +15,9 @@ mod step;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::{Error, Routing};
+pub use kontiki_filter::Meta;
+pub use kontiki_shards::filters::{ScanFilter, YieldBudget};
+use kontiki_shards::{Error, NameFilter, Routing};
 use tokio::time::Instant;
 
 pub use self::cursor::PARTITIONS_MAX;
@@ -35,16 +37,22 @@ pub(crate) const CONCURRENT_MAX: usize = 2;
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Log {
-    /// Returns the next part of a scan.
+    /// Returns the next part of a scan. Its criteria see values decoded with the schemas of
+    /// `subjects`.
     ///
     /// # Errors
     /// The request is invalid, the topic or partition does not exist, or no partition is available.
-    pub async fn browse(self: &Arc<Self>, browse: &Browse) -> Result<BrowsePage, Error> {
+    pub async fn browse(
+        self: &Arc<Self>,
+        browse: &Browse,
+        subjects: NameFilter,
+    ) -> Result<BrowsePage, Error> {
         if !(1..=RECORDS_MAX).contains(&browse.max) {
             return Err(Error::invalid("max", browse.max, &format!("1 to {RECORDS_MAX}")));
         }
-        let filter = browse.filter.as_ref().map(|text| self.filters.get_or_compile(text));
-        let reader = Reader::new(browse, filter.transpose()?);
+        let (filter, search) = (browse.filter.as_ref(), browse.search.as_deref());
+        let filter = ScanFilter::new(&self.node, &browse.topic, filter, search, subjects)?;
+        let reader = Reader::new(browse, filter);
         let mut cursor = Cursor::parse(&browse.cursor)?;
         let (first, end) = self.browsed_partitions(browse)?;
         let (is_starting, is_live) = (cursor.ranges.is_empty(), browse.origin == Origin::Live);

@@ -122,6 +122,19 @@ pub fn topic_filter(text: &str, syntax: PatternSyntax) -> Result<NameFilter, Err
     Ok(NameFilter::matching(move |name| pattern.matches(name)))
 }
 
+/// Validates the pattern and filter of a subscription, without creating it.
+///
+/// # Errors
+/// One of them is invalid.
+pub fn check_new(
+    pattern: &str,
+    syntax: PatternSyntax,
+    filter: Option<&FilterText>,
+) -> Result<(), Error> {
+    compile_new_pattern(pattern, syntax)?;
+    filter.map(filters::compile).transpose().map(drop)
+}
+
 /// Compiles the topic pattern of a new subscription. Rejects a pattern that no valid topic name
 /// could match, which usually means that it uses the wrong syntax.
 ///

@@ -100,6 +100,10 @@ pub struct Description {
     pub trend: Trend,
     /// The size of the messages, if the leader reported it.
     pub message_bytes: Option<MessageBytes>,
+    /// The messages that count toward `length_max`, if the leader reported them.
+    pub counted_messages: Option<u64>,
+    /// The bytes that count toward `bytes_max`, if the leader reported them.
+    pub counted_bytes: Option<u64>,
 }
 
 /// A queue's entry in the catalog.
@@ -242,6 +246,11 @@ impl Queues {
             breaker,
             trend,
             message_bytes,
+            counted_messages: counts.limit_usage.map(|[messages, _]| messages),
+            // Earlier feature levels limit the stored batches.
+            counted_bytes: counts
+                .limit_usage
+                .map(|[_, bytes]| message_bytes.map_or(counts.bytes, |_| bytes)),
             queue_id: topic.topic.0,
             settings: settings::show_all(&topic.settings(), &queue),
             settings_version: topic.settings_version,
@@ -397,6 +406,21 @@ impl Queues {
                 return counts;
             }
         }
+    }
+}
+
+/// Validates the settings of a queue against `catalog`, without changing anything.
+///
+/// # Errors
+/// A setting is invalid, or the dead-letter target cannot accept dead letters.
+pub fn check_settings(catalog: &Catalog, name: &str, queue: &QueueSettings) -> Result<(), Error> {
+    check(name, queue)?;
+    check_event_store(catalog, queue)?;
+    match queue.dead_letter.as_deref().map(|target| crate::lookup::find(catalog, target)) {
+        Some(Err(error)) if error.code == Code::NOT_A_QUEUE => {
+            Err(error.about("setting dead_letter"))
+        }
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -37,6 +37,7 @@ pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 pub use self::admin::Description;
 pub use self::bindings::{BindingInfo, BindingQuery, BindingSpec, BindingTarget};
+pub use self::check::check as check_binding;
 pub use self::publish::{Publication, Publish, PublishOutcome};
 pub use self::publisher::Publisher;
 pub use self::router::PublishRouter;

@@ -24,6 +24,7 @@
 //! | [`messages`], [`inspection`] | ids, receipts and broker headers; scans and summaries |
 //! | `aliases`, `recipient` | the ids and consumers that a tracked queue records |
 //! | `serve`, `background` | request handling and background tasks on the leader |
+//! | `outcomes` | whether a queue's consumers make progress |
 //! | `gauges`, `metrics`, `traffic`, `trend` | metrics and message rates |
 
 #![recursion_limit = "256"]
@@ -49,6 +50,7 @@ pub mod messages;
 mod metrics;
 mod origins;
 mod outbox;
+mod outcomes;
 mod pacing;
 mod peek;
 mod pending_calls;
@@ -80,12 +82,13 @@ pub use kontiki_state::queue::{
     PurgeScope, QueueSettings, Scope,
 };
 
-pub use self::admin::{Create, Description, Totals};
+pub use self::admin::{Create, Description, Totals, check_settings};
 pub use self::cleanup::CONSUMED_LABEL;
 pub use self::consumers::BreakerState;
 pub use self::consumers::attachment::Attachment;
 pub use self::consumers::change::DeleteIf;
 pub use self::consumers::gateway::Departure;
+pub use self::consumers::leader::polling_key;
 pub use self::info::QueueInfo;
 pub use self::limits::{CONSUMER_BYTES_MAX, ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 pub use self::list::{Counts, List, MessageBytes, QueueListing};
@@ -95,6 +98,7 @@ pub use self::messages::message::{DeduplicationNamespace, GatewayId, NewMessage,
 pub use self::messages::origin::origin;
 pub use self::messages::receipt::{offset_of, sequence_of};
 pub use self::outbox::rules::{AT_LEAST_ONCE_LABEL, EMPTY_KEY_LABEL, STRICT_CYCLES_LABEL};
+pub use self::outcomes::{Holder, Outcomes};
 pub use self::peek::{DeliveryState, PeekPage};
 pub use self::receive::{Message, Receive};
 pub use self::recipient::Recipient;

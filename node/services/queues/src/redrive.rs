@@ -252,7 +252,7 @@ fn spec(redrive: Redrive) -> Result<RedriveSpec, Error> {
         FilterText { language: kind, text: filter }
     });
     if let Some(filter) = &filter {
-        kontiki_shards::filters::compile(filter).map_err(|error| {
+        kontiki_shards::filters::compile_for_scan(filter).map_err(|error| {
             Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("filter: {error}"))
         })?;
     }

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_filter::{Evaluation, Filter, Meta};
+use kontiki_filter::{Evaluation, Meta};
 use kontiki_raft::Shard;
 use kontiki_records::Header;
-use kontiki_shards::filters::{self, NamedHeaders, YieldBudget};
+use kontiki_shards::filters::{NamedHeaders, ScanFilter, YieldBudget};
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::{Validation, without_index};
 use kontiki_shards::{Code, Error, Kind};
@@ -120,9 +120,11 @@ async fn next_step(
         let cause = cause.chars().take(limits::FAILURE_BYTES_MAX / 4).collect();
         Ok(RedriveStep { failure: Some(cause), ..empty_step(redrive, task) })
     };
-    let filter = match task.spec.filter.as_ref().map(filters::compile).transpose() {
+    let compile = |text| ScanFilter::of_queue(&queues.node, name, text);
+    let filter = match task.spec.filter.as_ref().map(compile).transpose() {
         Ok(filter) => filter,
-        Err(cause) => return failed(format!("filter: {cause}")),
+        Err(error) if error.kind == Kind::Invalid => return failed(error.detail),
+        Err(error) => return Err(error),
     };
     if let Some(target) = &task.spec.target
         && let Err(error) = queues.queue(target)
@@ -175,7 +177,7 @@ struct MessageSelector<'a> {
 /// The filter that selects the messages to redrive, with a work budget after which evaluation
 /// yields to other async tasks.
 struct RedriveFilter {
-    filter: Option<Filter>,
+    filter: Option<ScanFilter>,
     turn: YieldBudget,
 }
 
@@ -285,7 +287,7 @@ impl MessageSelector<'_> {
 impl RedriveFilter {
     /// Returns whether a message matches the filter, or an error if the filter fails to evaluate.
     async fn matches(&mut self, queue: &str, message: &Message) -> Result<bool, ()> {
-        let Some(filter) = &self.filter else { return Ok(true) };
+        let Some(filter) = &mut self.filter else { return Ok(true) };
         let Evaluation { matches, steps } = evaluate_filter(filter, queue, message);
         self.turn.consume(steps).await;
         matches.map_err(|_| ())
@@ -294,7 +296,7 @@ impl RedriveFilter {
 
 /// Evaluates the filter of a redrive or scan on a message of `queue`, with its origin as a header.
 #[must_use]
-pub fn evaluate_filter(filter: &Filter, queue: &str, message: &Message) -> Evaluation {
+pub fn evaluate_filter(filter: &mut ScanFilter, queue: &str, message: &Message) -> Evaluation {
     let meta = Meta {
         topic: queue,
         partition: 0,
@@ -309,8 +311,7 @@ pub fn evaluate_filter(filter: &Filter, queue: &str, message: &Message) -> Evalu
     }
     let names = NamedHeaders(&headers);
     let key = message.key.as_deref();
-    let seen = kontiki_filter::Message::new(&names, key, &message.body, meta);
-    filter.evaluate_with_cost(&seen)
+    filter.evaluate(&names, key, &message.body, meta)
 }
 
 #[cfg(test)]
@@ -338,7 +339,7 @@ mod tests {
 
     /// Evaluates a filter on `count` messages. Returns the results and the number of yields.
     async fn evaluate_many(filter: &str, body: &str, count: usize) -> (Vec<Result<bool, ()>>, u64) {
-        let filter = Filter::cel(filter).expect("valid filter");
+        let filter = kontiki_filter::Filter::cel(filter).expect("valid filter").into();
         let mut matcher = RedriveFilter { filter: Some(filter), turn: YieldBudget::default() };
         let message = message(body);
         let all = async {

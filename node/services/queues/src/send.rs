@@ -247,7 +247,7 @@ impl Queues {
         records.map(|record| u32::try_from(size(record)).unwrap_or(u32::MAX)).collect()
     }
 
-    /// Adds stored messages, whose total size is `bytes`, to this node's metrics.
+    /// Adds stored messages, whose keys and bodies have `bytes`, to this node's metrics.
     pub(crate) fn count_sent(
         &self,
         location: PartitionLocation,
@@ -412,7 +412,10 @@ impl SendCall {
         };
         let result = stored.map(|enqueued| outcomes(&ids, first, self.count(), enqueued));
         match (&result, &self.position) {
-            (Ok(sent), _) if !self.is_stream => queues.count_sent(location, sent, self.bytes),
+            (Ok(sent), _) if !self.is_stream => {
+                let parts = self.records.iter().flat_map(|it| [&it.key, &it.value]).flatten();
+                queues.count_sent(location, sent, parts.map(Bytes::len).sum());
+            }
             (Err(error), Some(position)) => position.fail(location.topic, error),
             (Ok(_), _) | (Err(_), None) => {}
         }

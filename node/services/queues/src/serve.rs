@@ -461,5 +461,6 @@ fn count(
         processing: Some([failed, processing_ms, timed]),
         samples: None,
         message_bytes: Some([state.bytes, state.leased_bytes]),
+        limit_usage: partition.kind.queue().map(|settings| state.limit_usage(settings).into()),
     }))
 }

@@ -96,7 +96,7 @@ impl Queues {
     }
 
     /// Returns the results of the `count` messages of a stored batch, and adds them to this node's
-    /// metrics. `bytes` is the sum of their [`bytes_of`].
+    /// metrics. `bytes` is the size of their keys and bodies.
     #[must_use]
     pub fn finish_enqueue(
         &self,

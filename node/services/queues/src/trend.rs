@@ -4,7 +4,7 @@
 //! therefore known before anyone asks and after a change of leader, and no task has to sample idle
 //! queues.
 //!
-//! Memory: about 100 bytes per queue on each of its replicas, plus at most 32 samples of 48 bytes
+//! Memory: about 250 bytes per queue on each of its replicas, plus at most 32 samples of 48 bytes
 //! if it has changed recently.
 
 use std::collections::BTreeMap;
@@ -13,6 +13,8 @@ use std::sync::{Mutex, MutexGuard};
 use kontiki_shards::wire::QueueCounts;
 use kontiki_state::queue::QueueState;
 use kontiki_storage::id::{PartitionId, ShardId};
+
+use crate::outcomes::Marks;
 
 const SECOND_MS: i64 = 1_000;
 /// Rates are averaged over this time, plus the current second.
@@ -42,7 +44,7 @@ type Sample = (i64, Values);
 
 /// A queue's counters over the last ten minutes. The last sample has the current values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Trend(Vec<Sample>);
+pub struct Trend(pub(crate) Vec<Sample>);
 
 impl Trend {
     /// Returns a trend whose only value is an unchanging number of available messages.
@@ -93,6 +95,7 @@ struct Recording {
     latest: Values,
     /// The values at the start of the seconds in which they changed, oldest first.
     samples: Vec<Sample>,
+    marks: Marks,
 }
 
 impl Recording {
@@ -153,7 +156,11 @@ impl Trends {
         shard: ShardId,
         queues: impl Iterator<Item = (PartitionId, &'a QueueState)>,
     ) {
-        let start = |state| Recording { latest: applied(state), samples: Vec::new() };
+        let start = |state| Recording {
+            latest: applied(state),
+            samples: Vec::new(),
+            marks: Marks::of(state),
+        };
         let all = queues.map(|(queue, state)| (queue, start(state))).collect();
         self.lock().insert(shard, ShardRecordings { queues: all, swept_ms: 0 });
     }
@@ -171,10 +178,28 @@ impl Trends {
         let all = &mut recordings.queues;
         for (queue, state) in queues {
             match state {
-                Some(state) => all.entry(queue).or_default().record(time_ms, applied(state)),
+                Some(state) => {
+                    // A queue that has moved here brings totals that are not recent.
+                    let start = || Recording { marks: Marks::of(state), ..Recording::default() };
+                    let recording = all.entry(queue).or_insert_with(start);
+                    recording.record(time_ms, applied(state));
+                    recording.marks.record(time_ms, state);
+                }
                 None => drop(all.remove(&queue)),
             }
         }
+    }
+
+    /// Returns the times of a queue's latest outcomes.
+    pub(crate) fn marks(
+        &self,
+        (shard, queue): (ShardId, PartitionId),
+        now_ms: i64,
+    ) -> Option<Marks> {
+        let mut shards = self.lock();
+        let marks = &mut shards.get_mut(&shard)?.queues.get_mut(&queue)?.marks;
+        marks.start(now_ms);
+        Some(*marks)
     }
 
     /// Returns a queue's samples, followed by its current `counts`.
@@ -244,7 +269,7 @@ mod tests {
 
     #[test]
     fn a_burst_counts_only_while_it_is_within_the_window() {
-        let mut recording = Recording { latest: [700, 0, 0, 700, 0], samples: Vec::new() };
+        let mut recording = Recording { latest: [700, 0, 0, 700, 0], ..Recording::default() };
         recording.record(60_500, [800, 0, 0, 650, 0]);
         let rates = |now_ms| {
             [Series::Sent, Series::Available].map(|series| trend(&recording, now_ms).rate(series))

@@ -137,6 +137,26 @@ impl Schemas {
     }
 }
 
+/// Parses a schema with the references that `registry` has. Returns its stored form, its identity
+/// and the parsed schema. It can take long, so `registry` must be a copy.
+///
+/// # Errors
+/// The schema, its metadata or a reference is invalid.
+pub fn compile_in(
+    registry: &Registry,
+    mut definition: stored::Definition,
+) -> Result<(stored::Definition, Guid, Schema), Error> {
+    crate::contract::check(&Definition::from_stored(&definition))?;
+    check_names(&definition.references)?;
+    let targets = definition.references.iter_mut().map(|reference| resolve(registry, reference));
+    let targets = targets.collect::<Result<Vec<Guid>, Error>>()?;
+    let dependencies = dependencies(registry, &definition.references)?;
+    let schema = parse(format_of(definition.format), &definition.text, &dependencies)?;
+    schema.canonical().clone_into(&mut definition.text);
+    let guid = guid_of(&definition, &targets);
+    Ok((definition, guid, schema))
+}
+
 fn with_size(schema: Schema) -> (Schema, usize) {
     let bytes = schema.bytes();
     (schema, bytes)

@@ -12,6 +12,7 @@
 //! * `validation`: checks written values; [`reading`]: converts and decodes values for readers
 //! * `enforcement`: keeps schemas that cannot be enforced out of validated subjects
 //! * `identity`: the version of a value, for both of these
+//! * [`scanning`]: decodes values for filters; [`writing`]: encodes JSON for a destination
 //! * `metrics`: the registry's size
 
 mod cache;
@@ -29,8 +30,10 @@ mod read;
 pub mod reading;
 mod register;
 mod request;
+pub mod scanning;
 mod validation;
 mod view;
+pub mod writing;
 
 use std::sync::Arc;
 
@@ -43,6 +46,7 @@ pub use kontiki_state::catalog::schemas::{
 use tokio::sync::Semaphore;
 
 use self::cache::Cache;
+pub use self::compile::compile_in;
 pub use self::request::{
     ConfigChange, Definition, Registration, SchemaInfo, SchemaKey, Scope, SubjectSummary, Subjects,
     Version,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId};
-use kontiki_formats::{BatchBudget, Format, JsonValue, Schema};
+use kontiki_formats::{BatchBudget, Format, JsonForm, JsonValue, Schema};
 use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::Topic;
 use serde_json::Value;
@@ -58,7 +58,7 @@ pub struct ValueReader {
     /// The subjects whose schemas the client may read.
     readable: NameFilter,
     bytes_max: usize,
-    shows_decimals: bool,
+    form: JsonForm,
     /// The topic, queue or event store whose values are read. It selects the context of their ids.
     source: String,
     view: Option<Arc<SubjectView>>,
@@ -75,8 +75,8 @@ struct WriterSchema {
 }
 
 /// A value as JSON text.
-struct Decoded<'a> {
-    json: Cow<'a, [u8]>,
+pub(crate) struct Decoded<'a> {
+    pub(crate) json: Cow<'a, [u8]>,
     key: SchemaKey,
 }
 
@@ -95,7 +95,7 @@ impl ValueReader {
             target,
             readable,
             bytes_max,
-            shows_decimals: false,
+            form: JsonForm::Standard,
             source: String::new(),
             view: None,
             last: None,
@@ -121,7 +121,12 @@ impl ValueReader {
 
     /// Returns Avro decimals as strings of digits from now on, instead of base64.
     pub fn show_decimals(&mut self) {
-        self.shows_decimals = true;
+        self.form = JsonForm::DecimalStrings;
+    }
+
+    /// Returns values in the form that filters see from now on: [`JsonForm::Readable`].
+    pub fn show_readable(&mut self) {
+        self.form = JsonForm::Readable;
     }
 
     /// Sets the topic, queue or event store from which the next values come.
@@ -279,7 +284,7 @@ impl ValueReader {
 
     /// Decodes a value that names its schema. Returns `None` for any other value. `part` is the
     /// end of the subject that serializers use for it.
-    fn decode<'a>(
+    pub(crate) fn decode<'a>(
         &mut self,
         stored: StoredValue<'a>,
         part: &str,
@@ -294,18 +299,17 @@ impl ValueReader {
                 None => return Ok(None),
             },
         };
-        let (bytes_max, shows_decimals) = (self.bytes_max, self.shows_decimals);
+        let (bytes_max, form) = (self.bytes_max, self.form);
         let writer = self.writer_schema(key, part)?;
         let (schema, key) = (&writer.schema, writer.key_in_target);
         if schema.format() == Format::Json {
             return Ok(Some(Decoded { json: Cow::Borrowed(payload), key }));
         }
         let json = match indexes.filter(|_| schema.format() == Format::Protobuf) {
-            None if shows_decimals => schema.to_json_with_decimals(payload),
-            None => schema.to_json(payload),
+            None => schema.to_json_as(payload, form),
             // A header without message indexes selects the first message.
-            Some([]) => schema.to_json(&[&[0][..], payload].concat()),
-            Some(indexes) => schema.to_json(&[indexes, payload].concat()),
+            Some([]) => schema.to_json_as(&[&[0][..], payload].concat(), form),
+            Some(indexes) => schema.to_json_as(&[indexes, payload].concat(), form),
         };
         let json = json.map_err(|violation| format!("the value cannot be decoded: {violation}"))?;
         if json.len() > bytes_max {

@@ -18,11 +18,14 @@ use std::sync::Arc;
 use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId, VALUE_HEADER, VERSION_HEADER};
 use kontiki_formats::{BatchBudget, Format, JsonValue, Schema, Violation};
-use kontiki_shards::validator::{BatchValidator, EXEMPT_HEADER, HeaderRef, Mismatch, Validator};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::validator::{
+    BatchValidator, Decoder, EXEMPT_HEADER, HeaderRef, Mismatch, Validator,
+};
+use kontiki_shards::{Code, Error, Kind, NameFilter};
 use kontiki_state::catalog::schemas::Guid;
 
 use crate::identity::{declared_label, identify};
+use crate::scanning::ScanDecoder;
 use crate::{SchemaKey, Schemas, SubjectView, Version};
 
 /// Maximum number of characters of a declared label that an error shows.
@@ -34,6 +37,10 @@ impl Validator for Schemas {
         let compiled =
             Compiled { schemas: self, by_guid: BTreeMap::new(), budget: BatchBudget::default() };
         Box::new(Batch { compiled, subjects: BTreeMap::new(), values: 0 })
+    }
+
+    fn decoder(self: Arc<Self>, source: &str, subjects: NameFilter) -> Box<dyn Decoder> {
+        Box::new(ScanDecoder::new(&self, source, subjects))
     }
 }
 

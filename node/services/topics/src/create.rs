@@ -21,6 +21,12 @@ const INTERNAL_TOPICS: [&str; 4] =
 /// The settings version of a new topic.
 const INITIAL_SETTINGS_VERSION: u64 = 1;
 
+/// Whether a name is reserved for one of Kafka's internal topics.
+#[must_use]
+pub fn is_internal_topic(name: &str) -> bool {
+    INTERNAL_TOPICS.contains(&name)
+}
+
 /// How the shard of a new queue is chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Locator {
@@ -143,7 +149,7 @@ impl Topics {
     /// Refuses a new topic with the name of an internal one. Earlier releases have created some.
     fn check_not_internal(&self, create: &NewTopic) -> Result<(), Error> {
         let name = create.topic.as_str();
-        let is_internal = create.queue.is_none() && INTERNAL_TOPICS.contains(&name);
+        let is_internal = create.queue.is_none() && is_internal_topic(name);
         if is_internal && self.node.catalog.read(|it| it.topic_named(name).is_none()) {
             let (name, fault) = (name.to_owned(), TopicNameFault::Internal);
             return Err(Rejection::InvalidTopicName { name, fault }.into());

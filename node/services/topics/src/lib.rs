@@ -50,7 +50,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
-pub use crate::create::Locator;
+pub use crate::create::{Locator, is_internal_topic};
 use crate::entity::Entity;
 pub use crate::list::TopicVisibility;
 use crate::metadata::PartitionInfo;

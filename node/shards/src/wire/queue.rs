@@ -194,6 +194,9 @@ pub struct QueueCounts {
     /// The size of all messages, and of the leased ones. `None` from an earlier release.
     #[n(11)]
     pub message_bytes: Option<[u64; 2]>,
+    /// The messages and bytes that count toward the limits. `None` from an earlier release.
+    #[n(12)]
+    pub limit_usage: Option<[u64; 2]>,
 }
 
 /// The state of a queue's consumers.

@@ -107,6 +107,9 @@ named! {
         Delete = 4 "delete",
         /// List and describe the resource. Implied by every other right on the resource.
         Describe = 5 "describe",
+        /// See contents without consuming them. Implied by `Read`, and denied with it. Requires
+        /// feature level [`BROWSING`](crate::catalog::FeatureLevel::BROWSING).
+        Browse = 6 "browse",
     }
 }
 

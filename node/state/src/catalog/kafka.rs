@@ -87,6 +87,9 @@ impl RuleRow {
         if *rights == Rights::ALL {
             return vec![acl(AclOperation::All)];
         }
+        // Browsing a topic is reading it.
+        let reads = kind == Kind::Topic && rights.has(Right::Browse);
+        let rights = if reads { rights.with(Right::Read) } else { *rights };
         let granted = RIGHTS.iter().filter(|(_, right)| rights.has(*right));
         granted.map(|(operation, _)| acl(*operation)).collect()
     }

@@ -42,7 +42,7 @@ impl Run {
     }
 }
 
-fn page_of(offset: Offset) -> Offset {
+pub(super) fn page_of(offset: Offset) -> Offset {
     Offset(offset.0 - offset.0 % PAGE_OFFSETS)
 }
 

@@ -1,7 +1,9 @@
 //! Reads the state of queues directly from storage or from a snapshot. Safe to use while the state
 //! machine applies commands.
 
-use kontiki_storage::engine::{Order, ScanLimit};
+use std::ops::Range;
+
+use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, Space, queue as keys};
 use kontiki_storage::{Error, Family, View};
@@ -322,4 +324,68 @@ pub fn consumer(
 ) -> Result<Option<ConsumerRow>, Error> {
     let row = view.get(Family::State, &keys::consumer(space, queue, key))?;
     row.map(|row| ConsumerRow::decode(space.shard, &row)).transpose()
+}
+
+/// A message that was delivered at least once, and is not settled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Attempted {
+    /// The message's offset.
+    pub offset: Offset,
+    /// Its delivery counters.
+    pub message: super::Message,
+    /// While it is leased: the key of its consumer or 0, and the start of the lease if known.
+    pub lease: Option<(u64, Option<i64>)>,
+}
+
+/// Returns the messages that are leased or await redelivery, from the first `rows` pages that
+/// overlap `offsets`.
+///
+/// # Errors
+/// A storage error.
+pub fn in_flight(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    offsets: Range<Offset>,
+    rows: usize,
+) -> Result<Vec<Attempted>, Error> {
+    let [start, end] =
+        [pages::page_of(offsets.start), offsets.end].map(|at| keys::delivery(space, queue, at));
+    let (range, mut found) = (KeyRange::new(start, end), Vec::new());
+    for (key, row) in view.scan(Family::State, range, Order::Forward, ScanLimit::rows(rows))? {
+        for (offset, delivery) in pages::decode(space.shard, message_offset(space, &key)?, &row)? {
+            let is_leased = matches!(delivery.state, super::DeliveryState::Leased { .. });
+            let lease = is_leased.then(|| (delivery.consumer, delivery.leased_ms()));
+            found.push(Attempted { offset, message: delivery.message, lease });
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the messages that wait for a retry outside of [`in_flight`], from the first `rows`
+/// message rows in `offsets`.
+///
+/// # Errors
+/// A storage error.
+pub fn retrying(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    offsets: Range<Offset>,
+    rows: usize,
+) -> Result<Vec<Attempted>, Error> {
+    let (range, mut found) = (keys::messages(space, queue, offsets.start, offsets.end), Vec::new());
+    for (key, row) in view.scan(Family::State, range, Order::Forward, ScanLimit::rows(rows))? {
+        let MessageRow { location, message, .. } = MessageRow::decode(space.shard, &row)?;
+        let has_left = matches!(location, Location::Settled | Location::Outbox { .. });
+        if message.acquired > 0 && !has_left {
+            found.push(Attempted { offset: message_offset(space, &key)?, message, lease: None });
+        }
+    }
+    Ok(found)
+}
+
+fn message_offset(space: Space, key: &[u8]) -> Result<Offset, Error> {
+    let short = || Error::corrupt_row(space.shard, "message", "its key is too short");
+    keys::offset_of(key).ok_or_else(short)
 }

@@ -1,5 +1,7 @@
 //! Tests the quick start of the documentation with the `kontiki` command line.
 
+mod daily_use;
+
 use std::fs;
 use std::process::{Command, Output, Stdio};
 

@@ -185,13 +185,26 @@ fn collect_flags(path: &[&str], lines: &mut BTreeSet<String>) {
     }
 }
 
+/// Whether a line of `flags.txt` names a flag that the program accepts, although its help omits it.
+fn is_hidden_flag(line: &str) -> bool {
+    let succeeds = |rest: &[&str]| {
+        let output = Command::new(process::binary()).args(line.split(' ')).args(rest).output();
+        output.expect("the command starts").status.success()
+    };
+    // The parser refuses an unknown flag before it reaches --help.
+    line.contains(" --") && (succeeds(&["--help"]) || succeeds(&["1", "--help"]))
+}
+
 #[test]
 fn released_commands_and_flags_still_exist() {
     let mut current = BTreeSet::new();
     collect_flags(&[], &mut current);
+    assert!(!is_hidden_flag("queue send --unknown") && !is_hidden_flag("unknown --version"));
     for release in RELEASES {
         let flags = read_release_file(release, "flags.txt");
-        let missing: Vec<&str> = flags.lines().filter(|line| !current.contains(*line)).collect();
+        let absent = flags.lines().filter(|line| !current.contains(*line));
+        let (hidden, missing): (Vec<&str>, Vec<&str>) = absent.partition(|it| is_hidden_flag(it));
+        current.extend(hidden.into_iter().map(str::to_owned));
         assert!(
             missing.is_empty(),
             "commands or flags of release {release} are missing: {missing:#?}"

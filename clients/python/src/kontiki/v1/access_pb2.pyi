@@ -39,6 +39,10 @@ class _RightEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumType
     """List and describe the resource. Implied by every other permission on the resource."""
     RIGHT_ALL: _Right.ValueType  # 7
     """All permissions."""
+    RIGHT_BROWSE: _Right.ValueType  # 8
+    """See contents without consuming them: peek at, scan and find a queue's messages, and read topics
+    and schemas. Implied by RIGHT_READ, and denied with it. Requires feature level 9.
+    """
 
 class Right(_Right, metaclass=_RightEnumTypeWrapper):
     """A permission on a resource."""
@@ -57,6 +61,10 @@ RIGHT_DESCRIBE: Right.ValueType  # 6
 """List and describe the resource. Implied by every other permission on the resource."""
 RIGHT_ALL: Right.ValueType  # 7
 """All permissions."""
+RIGHT_BROWSE: Right.ValueType  # 8
+"""See contents without consuming them: peek at, scan and find a queue's messages, and read topics
+and schemas. Implied by RIGHT_READ, and denied with it. Requires feature level 9.
+"""
 global___Right = Right
 
 class _ThingKind:

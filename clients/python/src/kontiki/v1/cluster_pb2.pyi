@@ -1141,3 +1141,138 @@ class RaiseFeatureLevelResponse(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["feature_level", b"feature_level"]) -> None: ...
 
 global___RaiseFeatureLevelResponse = RaiseFeatureLevelResponse
+
+@typing.final
+class DiagnoseRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    OBJECT_FIELD_NUMBER: builtins.int
+    NAME_FIELD_NUMBER: builtins.int
+    LIMIT_FIELD_NUMBER: builtins.int
+    object: builtins.str
+    """Only objects of this type: "queue", "group", "subscription" or "transaction". Empty: all types."""
+    name: builtins.str
+    """Only objects with this name. Empty: all names. Fails with NOT_FOUND if the client sees no such
+    object, unless `object` is "transaction".
+    """
+    limit: builtins.int
+    """Maximum number of findings of each kind, up to 100. 0: 20."""
+    def __init__(
+        self,
+        *,
+        object: builtins.str = ...,
+        name: builtins.str = ...,
+        limit: builtins.int = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["limit", b"limit", "name", b"name", "object", b"object"]) -> None: ...
+
+global___DiagnoseRequest = DiagnoseRequest
+
+@typing.final
+class DiagnoseResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    FINDINGS_FIELD_NUMBER: builtins.int
+    OMITTED_FIELD_NUMBER: builtins.int
+    COMPLETE_FIELD_NUMBER: builtins.int
+    PROBLEMS_FIELD_NUMBER: builtins.int
+    omitted: builtins.int
+    """Number of findings beyond the limit."""
+    complete: builtins.bool
+    """Whether all figures are known. Otherwise findings may be missing."""
+    @property
+    def findings(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Finding]:
+        """Sorted by kind, then by descending `count`."""
+
+    @property
+    def problems(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Problem]:
+        """The problems of nodes and shards, as in DescribeCluster. Empty if the request selects objects,
+        or if the client may not describe the cluster.
+        """
+
+    def __init__(
+        self,
+        *,
+        findings: collections.abc.Iterable[global___Finding] | None = ...,
+        omitted: builtins.int = ...,
+        complete: builtins.bool = ...,
+        problems: collections.abc.Iterable[global___Problem] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["complete", b"complete", "findings", b"findings", "omitted", b"omitted", "problems", b"problems"]) -> None: ...
+
+global___DiagnoseResponse = DiagnoseResponse
+
+@typing.final
+class Finding(google.protobuf.message.Message):
+    """A reason why an object needs attention."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: builtins.int
+    SEVERITY_FIELD_NUMBER: builtins.int
+    OBJECT_FIELD_NUMBER: builtins.int
+    NAME_FIELD_NUMBER: builtins.int
+    COUNT_FIELD_NUMBER: builtins.int
+    TEXT_FIELD_NUMBER: builtins.int
+    ADVICE_FIELD_NUMBER: builtins.int
+    CLIENTS_FIELD_NUMBER: builtins.int
+    kind: builtins.str
+    """Machine-readable type, such as "stalled". Later releases may add types."""
+    severity: global___Severity.ValueType
+    object: builtins.str
+    """The object's type, as in DiagnoseRequest, and its name. For a transaction, this is its id."""
+    name: builtins.str
+    count: builtins.int
+    """Number of affected messages or records; 1 for a transaction."""
+    text: builtins.str
+    """Human-readable observation, and the next step."""
+    advice: builtins.str
+    @property
+    def clients(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___FindingClient]:
+        """Up to five of the consumers or producers involved."""
+
+    def __init__(
+        self,
+        *,
+        kind: builtins.str = ...,
+        severity: global___Severity.ValueType = ...,
+        object: builtins.str = ...,
+        name: builtins.str = ...,
+        count: builtins.int = ...,
+        text: builtins.str = ...,
+        advice: builtins.str = ...,
+        clients: collections.abc.Iterable[global___FindingClient] | None = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["advice", b"advice", "clients", b"clients", "count", b"count", "kind", b"kind", "name", b"name", "object", b"object", "severity", b"severity", "text", b"text"]) -> None: ...
+
+global___Finding = Finding
+
+@typing.final
+class FindingClient(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    ADDRESS_FIELD_NUMBER: builtins.int
+    PROTOCOL_FIELD_NUMBER: builtins.int
+    LEASED_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    """The consumer id, AMQP consumer tag or Kafka client id. May be empty."""
+    address: builtins.str
+    """"host:port", or the host of a group's member. Empty if unknown."""
+    protocol: builtins.str
+    """Such as "amqp". Empty if unknown."""
+    leased: builtins.int
+    """Number of messages that the client holds. Absent if unknown."""
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        address: builtins.str = ...,
+        protocol: builtins.str = ...,
+        leased: builtins.int | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: typing.Literal["_leased", b"_leased", "leased", b"leased"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_leased", b"_leased", "address", b"address", "leased", b"leased", "name", b"name", "protocol", b"protocol"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_leased", b"_leased"]) -> typing.Literal["leased"] | None: ...
+
+global___FindingClient = FindingClient

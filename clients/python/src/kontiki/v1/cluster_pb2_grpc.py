@@ -20,6 +20,11 @@ class ClusterStub(object):
                 request_serializer=kontiki_dot_v1_dot_cluster__pb2.DescribeClusterRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_cluster__pb2.DescribeClusterResponse.FromString,
                 )
+        self.Diagnose = channel.unary_unary(
+                '/kontiki.v1.Cluster/Diagnose',
+                request_serializer=kontiki_dot_v1_dot_cluster__pb2.DiagnoseRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_cluster__pb2.DiagnoseResponse.FromString,
+                )
         self.AddNode = channel.unary_unary(
                 '/kontiki.v1.Cluster/AddNode',
                 request_serializer=kontiki_dot_v1_dot_cluster__pb2.AddNodeRequest.SerializeToString,
@@ -93,6 +98,14 @@ class ClusterServicer(object):
 
     def DescribeCluster(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Diagnose(self, request, context):
+        """Returns the queues, groups, subscriptions and transactions that need attention, among those
+        that the client may describe. The console and the alerts show the same findings.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -209,6 +222,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     request_deserializer=kontiki_dot_v1_dot_cluster__pb2.DescribeClusterRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_cluster__pb2.DescribeClusterResponse.SerializeToString,
             ),
+            'Diagnose': grpc.unary_unary_rpc_method_handler(
+                    servicer.Diagnose,
+                    request_deserializer=kontiki_dot_v1_dot_cluster__pb2.DiagnoseRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_cluster__pb2.DiagnoseResponse.SerializeToString,
+            ),
             'AddNode': grpc.unary_unary_rpc_method_handler(
                     servicer.AddNode,
                     request_deserializer=kontiki_dot_v1_dot_cluster__pb2.AddNodeRequest.FromString,
@@ -299,6 +317,23 @@ class Cluster(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/DescribeCluster',
             kontiki_dot_v1_dot_cluster__pb2.DescribeClusterRequest.SerializeToString,
             kontiki_dot_v1_dot_cluster__pb2.DescribeClusterResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Diagnose(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Cluster/Diagnose',
+            kontiki_dot_v1_dot_cluster__pb2.DiagnoseRequest.SerializeToString,
+            kontiki_dot_v1_dot_cluster__pb2.DiagnoseResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

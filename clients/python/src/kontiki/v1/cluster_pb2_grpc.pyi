@@ -26,6 +26,14 @@ class ClusterStub:
         kontiki.v1.cluster_pb2.DescribeClusterResponse,
     ]
 
+    Diagnose: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.DiagnoseRequest,
+        kontiki.v1.cluster_pb2.DiagnoseResponse,
+    ]
+    """Returns the queues, groups, subscriptions and transactions that need attention, among those
+    that the client may describe. The console and the alerts show the same findings.
+    """
+
     AddNode: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.AddNodeRequest,
         kontiki.v1.cluster_pb2.AddNodeResponse,
@@ -131,6 +139,14 @@ class ClusterAsyncStub:
         kontiki.v1.cluster_pb2.DescribeClusterRequest,
         kontiki.v1.cluster_pb2.DescribeClusterResponse,
     ]
+
+    Diagnose: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.cluster_pb2.DiagnoseRequest,
+        kontiki.v1.cluster_pb2.DiagnoseResponse,
+    ]
+    """Returns the queues, groups, subscriptions and transactions that need attention, among those
+    that the client may describe. The console and the alerts show the same findings.
+    """
 
     AddNode: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.AddNodeRequest,
@@ -239,6 +255,16 @@ class ClusterServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.cluster_pb2.DescribeClusterRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.cluster_pb2.DescribeClusterResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.DescribeClusterResponse]]: ...
+
+    @abc.abstractmethod
+    def Diagnose(
+        self,
+        request: kontiki.v1.cluster_pb2.DiagnoseRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.cluster_pb2.DiagnoseResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.DiagnoseResponse]]:
+        """Returns the queues, groups, subscriptions and transactions that need attention, among those
+        that the client may describe. The console and the alerts show the same findings.
+        """
 
     @abc.abstractmethod
     def AddNode(

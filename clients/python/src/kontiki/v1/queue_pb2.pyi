@@ -455,6 +455,8 @@ class DescribeQueueResponse(google.protobuf.message.Message):
     CONSUMERS_FIELD_NUMBER: builtins.int
     ACTIVE_CONSUMER_FIELD_NUMBER: builtins.int
     BREAKER_FIELD_NUMBER: builtins.int
+    COUNTED_MESSAGES_FIELD_NUMBER: builtins.int
+    COUNTED_BYTES_FIELD_NUMBER: builtins.int
     queue: builtins.str
     queue_id: builtins.int
     settings_version: builtins.int
@@ -493,6 +495,11 @@ class DescribeQueueResponse(google.protobuf.message.Message):
     """
     breaker: global___BreakerState.ValueType
     """State of the circuit breaker."""
+    counted_messages: builtins.int
+    """The messages that count toward length_max, and the bytes that count toward bytes_max. Absent if
+    the queue's leader predates these fields.
+    """
+    counted_bytes: builtins.int
     @property
     def settings(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]: ...
     def __init__(
@@ -520,8 +527,15 @@ class DescribeQueueResponse(google.protobuf.message.Message):
         consumers: builtins.int = ...,
         active_consumer: builtins.str = ...,
         breaker: global___BreakerState.ValueType = ...,
+        counted_messages: builtins.int | None = ...,
+        counted_bytes: builtins.int | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["acknowledged_total", b"acknowledged_total", "active_consumer", b"active_consumer", "available", b"available", "breaker", b"breaker", "bytes", b"bytes", "consumers", b"consumers", "created_ms", b"created_ms", "delivered_total", b"delivered_total", "dropped_total", b"dropped_total", "duplicates_total", b"duplicates_total", "leased", b"leased", "leases_ended_total", b"leases_ended_total", "moved_total", b"moved_total", "moving", b"moving", "oldest_ms", b"oldest_ms", "purged_total", b"purged_total", "queue", b"queue", "queue_id", b"queue_id", "scheduled", b"scheduled", "sent_total", b"sent_total", "settings", b"settings", "settings_version", b"settings_version"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_counted_bytes", b"_counted_bytes", "_counted_messages", b"_counted_messages", "counted_bytes", b"counted_bytes", "counted_messages", b"counted_messages"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_counted_bytes", b"_counted_bytes", "_counted_messages", b"_counted_messages", "acknowledged_total", b"acknowledged_total", "active_consumer", b"active_consumer", "available", b"available", "breaker", b"breaker", "bytes", b"bytes", "consumers", b"consumers", "counted_bytes", b"counted_bytes", "counted_messages", b"counted_messages", "created_ms", b"created_ms", "delivered_total", b"delivered_total", "dropped_total", b"dropped_total", "duplicates_total", b"duplicates_total", "leased", b"leased", "leases_ended_total", b"leases_ended_total", "moved_total", b"moved_total", "moving", b"moving", "oldest_ms", b"oldest_ms", "purged_total", b"purged_total", "queue", b"queue", "queue_id", b"queue_id", "scheduled", b"scheduled", "sent_total", b"sent_total", "settings", b"settings", "settings_version", b"settings_version"]) -> None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_counted_bytes", b"_counted_bytes"]) -> typing.Literal["counted_bytes"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_counted_messages", b"_counted_messages"]) -> typing.Literal["counted_messages"] | None: ...
 
 global___DescribeQueueResponse = DescribeQueueResponse
 

@@ -1,6 +1,7 @@
-//! Takes samples for the history, whether or not a client asks for it. The more a sample costs, the
-//! longer the interval.
+//! Takes samples for the history and the metric of findings, whether or not a client asks for them.
+//! The more a sample costs, the longer the interval.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
@@ -8,8 +9,8 @@ use tokio::time::{Instant, sleep};
 
 use super::rows::Round;
 use super::transfer;
-use crate::activity::Activity;
 use crate::activity::sample::Sample;
+use crate::activity::{Activity, VisibleActivity};
 use crate::broker::Broker;
 use crate::history::Store;
 
@@ -26,18 +27,20 @@ const DELAY_MAX: Duration = Duration::from_secs(15);
 
 impl Broker {
     /// Enables the history with a memory limit, and returns the task that records it until it is
-    /// dropped. With a limit of 0, the task ends at once.
+    /// dropped. With a limit of 0, the task only updates the findings.
     #[must_use]
     pub fn record_history(&self, bytes_max: usize) -> BoxFuture<'static, ()> {
-        if bytes_max == 0 {
-            return Box::pin(async {});
+        if bytes_max > 0 {
+            self.services.sampler.enable_history(Store::new(bytes_max, self.node().time_ms()));
         }
-        self.services.sampler.enable_history(Store::new(bytes_max, self.node().time_ms()));
         let broker = self.clone();
         Box::pin(async move {
             // Before that, the node's catalog may be out of date.
             while broker.is_ready().is_err() {
                 sleep(READY_CHECK).await;
+            }
+            if bytes_max == 0 {
+                return Box::pin(record(&broker)).await;
             }
             let import = transfer::import(&broker.services, INTERVAL_MAX);
             join(Box::pin(record(&broker)), Box::pin(import)).await;
@@ -88,6 +91,8 @@ async fn record(broker: &Broker) {
         let (started, cluster) = (Instant::now(), broker.overview());
         let activity =
             Activity::from_sample(services, &sample, earlier.as_ref().map(|it| &it.sample));
+        let activity = Arc::new(activity);
+        services.findings.publish(&VisibleActivity::unrestricted(Arc::clone(&activity)));
         let own_cost = started.elapsed();
         let round = Round {
             services,

@@ -54,6 +54,7 @@ impl Session {
         timeout_ms: i64,
     ) -> Result<ProducerIdentity, Error> {
         let call = self.caller.start(Verb::InitTransactions, name)?;
+        self.record_client(kontiki_access::Kind::Transaction, name);
         let initialized = self.services.transactions.init_transactions(name, current, timeout_ms);
         call.finish(Box::pin(initialized).await)
     }

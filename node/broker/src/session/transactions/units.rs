@@ -75,6 +75,7 @@ impl Session {
             // A prepared unit also claims its key, and gets the stored result if it is a duplicate.
             if verb == Verb::PrepareUnit {
                 self.caller.authorize_for(verb, Right::Write, Kind::Transaction, &key.name)?;
+                self.record_client(Kind::Transaction, &key.name);
             }
         }
         for (index, write) in unit.writes.iter_mut().enumerate() {

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use clap::{Args, Subcommand, ValueEnum};
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, latest as v1};
 use serde_json::{Value, json};
 
 use crate::commands::topic::print_result;
@@ -34,7 +34,7 @@ pub struct RuleArgs {
     #[arg(value_parser = who)]
     who: Who,
     /// Comma-separated permissions: read (includes receive), write (includes send and publish),
-    /// create, alter, delete, describe, or all
+    /// browse (see contents without consuming), create, alter, delete, describe, or all
     #[arg(value_parser = rights)]
     rights: Rights,
     /// Resource type; `any` includes the types `cluster` and `access` only if NAME is '*'
@@ -102,7 +102,7 @@ wire! {
     /// A permission.
     Right as Right {
         Read Read, Write Write, Create Create, Alter Alter, Delete Delete, Describe Describe,
-        All All,
+        Browse Browse, All All,
     }
 }
 
@@ -134,7 +134,8 @@ pub(in crate::commands) async fn run(
 async fn add(admin: &Admin, args: RuleArgs, deny: bool, json: bool) -> Result<(), CommandError> {
     let rule = rule(args, deny);
     let text = rule_words(&rule).join(" ");
-    let added = admin.add_rule(v1::AddRuleRequest { rule: Some(rule) }).await?;
+    let request = v1::AddRuleRequest { rule: Some(rule), ..Default::default() };
+    let added = admin.latest().add_rule(request).await?;
     let (number, verb) = (added.rule_id, if added.existed { "Kept existing" } else { "Created" });
     print_result(json, &format!("{verb} rule {number}: {text}"), || json!({ "rule": number }))
 }
@@ -166,7 +167,7 @@ fn rule_words(rule: &v1::Rule) -> [String; 5] {
 }
 
 async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
-    let rules = admin.list_rules(v1::ListRulesRequest {}).await?.rules;
+    let rules = admin.latest().list_rules(v1::ListRulesRequest {}).await?.rules;
     let rows = rules.iter().map(|one| {
         let rule = one.rule.clone().unwrap_or_default();
         (one.rule_id, rule_words(&rule))
@@ -210,6 +211,7 @@ mod tests {
         for words in [
             ["ann", "read,write", "topic", "orders.*"],
             ["role:crew", "all", "queue", "jobs"],
+            ["role:support", "browse", "queue", "jobs"],
             ["ann", "write,alter", "transaction", "orders-*"],
             ["ann", "read,write", "subject", "orders-value"],
             ["everybody", "describe", "any", "*"],

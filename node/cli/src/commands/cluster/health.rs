@@ -13,7 +13,7 @@ use crate::commands::output::{self, format_duration, line};
 #[derive(Debug, Args)]
 pub struct HealthArgs {
     /// Wait up to this long for the cluster to become healthy, such as 5min
-    #[arg(long, value_name = "TIME", value_parser = ms::<u64>)]
+    #[arg(long, value_name = "DURATION", value_parser = ms::<u64>)]
     wait: Option<u64>,
     /// Also require at least this many nodes that are reachable and not being removed
     #[arg(long, value_name = "COUNT")]

@@ -21,10 +21,10 @@ pub struct RemoveArgs {
     /// Remove all nodes with an id greater than this
     #[arg(long, value_name = "NODE", conflicts_with = "nodes")]
     above: Option<u32>,
-    /// Wait until the nodes are removed, for at most TIME, such as 10min (1h if TIME is omitted)
+    /// Wait until the nodes are removed, for at most this long, such as 10min (1h without a value)
     #[arg(
         long,
-        value_name = "TIME",
+        value_name = "DURATION",
         num_args = 0..=1,
         default_missing_value = "1h",
         value_parser = ms::<u64>,

@@ -24,7 +24,7 @@ pub struct RebalanceArgs {
     dry_run: bool,
     /// Wait up to this long for all moves to complete, such as 10min [default: do not wait; with
     /// --partitions, no limit]
-    #[arg(long, value_name = "TIME", value_parser = ms::<u64>, conflicts_with = "dry_run")]
+    #[arg(long, value_name = "DURATION", value_parser = ms::<u64>, conflicts_with = "dry_run")]
     wait: Option<u64>,
     /// Move partitions, queues and event stores between shards, instead of shards between nodes
     #[arg(long)]

@@ -17,6 +17,26 @@ use crate::commands::{CommandError, output};
 /// Maximum number of events that one request asks for.
 const PAGE_EVENTS_MAX: u32 = 1_000;
 
+/// The value of `--from`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum EventStart {
+    Earliest,
+    Latest,
+    /// A revision in a stream, or else a position.
+    Cursor(u64),
+}
+
+fn start(text: &str) -> Result<EventStart, &'static str> {
+    match text {
+        "earliest" => Ok(EventStart::Earliest),
+        "latest" => Ok(EventStart::Latest),
+        _ => text.parse().map(EventStart::Cursor).map_err(|_| {
+            "expected earliest, latest, a revision or a position; `event read` has --since for a \
+             time, and --backward --count N for the last events"
+        }),
+    }
+}
+
 /// The arguments that select events.
 #[derive(Debug, Args)]
 struct SelectionArgs {
@@ -43,7 +63,7 @@ A TIME is a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC by default)
 Examples:
   kontiki event read order-17
   kontiki event read order-17 --as-of 2026-01-31T12:00:00Z
-  kontiki event read --all --backward --limit 10
+  kontiki event read --all --backward --count 10
   kontiki event read --tag customer:7 --type OrderShipped --output json")]
 #[command(group(ArgGroup::new("source").required(true).args(["stream", "tag", "all"])))]
 pub(super) struct ReadArgs {
@@ -55,11 +75,13 @@ pub(super) struct ReadArgs {
     /// Read from newer to older events
     #[arg(long)]
     backward: bool,
-    /// First event to read: a revision if STREAM is given, otherwise a position
-    #[arg(long, value_name = "NUMBER")]
-    from: Option<u64>,
+    /// First event to read: earliest, latest (with --backward), or a number, which is a revision
+    /// if STREAM is given and otherwise a position
+    #[arg(long, value_name = "WHERE", value_parser = start)]
+    from: Option<EventStart>,
     /// Print at most this many events
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long = "count", alias = "limit", value_name = "NUMBER")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
     /// Omit events appended after this time
     #[arg(long, value_name = "TIME", value_parser = time_ms, allow_hyphen_values = true)]
@@ -84,15 +106,15 @@ Examples:
 pub(super) struct SubscribeArgs {
     #[command(flatten)]
     selection: SelectionArgs,
-    /// First event to print: a revision if STREAM is given, otherwise a position [default: the
-    /// oldest event]
-    #[arg(long, value_name = "NUMBER")]
-    from: Option<u64>,
+    /// First event to print: earliest, latest (only new events), or a number, which is a revision
+    /// if STREAM is given and otherwise a position [default: earliest]
+    #[arg(long, value_name = "WHERE", value_parser = start)]
+    from: Option<EventStart>,
     /// Print only the events that are appended from now on
     #[arg(long, conflicts_with = "from")]
     new: bool,
     /// Exit after this many events
-    #[arg(long, visible_alias = "limit", value_name = "NUMBER")]
+    #[arg(long, alias = "limit", value_name = "NUMBER")]
     count: Option<u64>,
     #[command(flatten)]
     conversion: ConversionArgs,
@@ -125,7 +147,7 @@ impl ReadArgs {
         if self.backward {
             read = read.backward();
         }
-        if let Some(cursor) = self.from {
+        if let Some(EventStart::Cursor(cursor)) = self.from {
             read = read.start(cursor);
         }
         if let Some(ms) = self.since {
@@ -143,6 +165,11 @@ pub(super) async fn read(
     args: ReadArgs,
     json: bool,
 ) -> Result<(), CommandError> {
+    if args.from == Some(if args.backward { EventStart::Earliest } else { EventStart::Latest }) {
+        return Err(CommandError::usage(
+            "the read would start at its end: use --from earliest, or --from latest --backward",
+        ));
+    }
     let store = &args.conversion.apply(store.client()).events(store.name());
     let mut printer = Printer::new(json, args.limit);
     let mut pages = store.pages(args.to_read());
@@ -163,7 +190,11 @@ pub(super) async fn subscribe(
 ) -> Result<(), CommandError> {
     let store = &args.conversion.apply(store.client()).events(store.name());
     let mut printer = Printer::new(json, args.count);
-    let start = (!args.new).then(|| args.from.unwrap_or(0));
+    let start = match args.from {
+        None | Some(EventStart::Earliest) => (!args.new).then_some(0),
+        Some(EventStart::Latest) => None,
+        Some(EventStart::Cursor(cursor)) => Some(cursor),
+    };
     let mut subscription = store.subscribe(args.selection.to_selection(), start).await?;
     let interrupt = tokio::signal::ctrl_c();
     let stdout_closed = output::stdout_closed();

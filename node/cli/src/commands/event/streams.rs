@@ -20,7 +20,7 @@ removed from disk in the background.
 
 Examples:
   kontiki event alter snapshot-order-17 --max-count 1
-  kontiki event alter sensor-4 --max-age-ms 7d")]
+  kontiki event alter sensor-4 --max-age 7d")]
 #[command(group(ArgGroup::new("limits").required(true).multiple(true)))]
 pub(super) struct AlterArgs {
     /// Stream name
@@ -29,7 +29,8 @@ pub(super) struct AlterArgs {
     #[arg(long, group = "limits", value_name = "NUMBER")]
     max_count: Option<u64>,
     /// Keep events for this long, such as 7d, rounded up to seconds; 0: unlimited
-    #[arg(long, group = "limits", value_name = "MS", value_parser = ms::<u64>)]
+    #[arg(long = "max-age", alias = "max-age-ms", value_name = "DURATION")]
+    #[arg(group = "limits", value_parser = ms::<u64>)]
     max_age_ms: Option<u64>,
     /// Remove the events with a lower revision
     #[arg(long, group = "limits", value_name = "REVISION")]

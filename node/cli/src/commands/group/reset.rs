@@ -43,10 +43,11 @@ pub struct ResetArgs {
     /// Read the new offsets from a JSON file, as written by `group describe --output json`
     #[arg(long, value_name = "FILE", group = "where")]
     from_file: Option<PathBuf>,
-    /// Topics to reset [default: all partitions with a committed offset]
+    /// Topics to reset [default: all partitions that the group reads; with --by, those with a
+    /// committed offset]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with = "from_file")]
     topic: Vec<String>,
-    /// Partitions of the selected topics to reset [default: all]
+    /// Partitions of --topic or --from-file to reset [default: all]
     #[arg(long, value_name = "NUMBER,...", value_delimiter = ',', requires = "topic")]
     partition: Vec<u32>,
     /// Show the new offsets without committing them
@@ -65,8 +66,8 @@ pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<
         Err(error) if error.exit == 3 => Vec::new(),
         Err(error) => return Err(error),
     };
-    let offset = |lag: &v1::GroupLag| Some(((lag.topic.clone(), lag.partition), committed(lag)?));
-    let previous: BTreeMap<PartitionKey, u64> = previous.iter().filter_map(offset).collect();
+    let offset = |lag: &v1::GroupLag| ((lag.topic.clone(), lag.partition), committed(lag));
+    let previous: BTreeMap<PartitionKey, Option<u64>> = previous.iter().map(offset).collect();
     let wanted = target_offsets(client, &args, &previous).await?;
     if wanted.is_empty() {
         return Err(CommandError::not_found(format!(
@@ -88,11 +89,14 @@ pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<
         return output::json(&document);
     }
     let row = |(key, offset): (&PartitionKey, &u64)| {
-        let before = previous.get(key).map_or_else(|| "-".to_owned(), u64::to_string);
+        let before = previous.get(key).and_then(Option::as_ref);
+        let before = before.map_or_else(|| "-".to_owned(), u64::to_string);
         vec![key.0.clone(), key.1.to_string(), before, offset.to_string()]
     };
     let rows: Vec<Vec<String>> = wanted.iter().map(row).collect();
-    output::table(&["TOPIC", "PARTITION", "BEFORE", "OFFSET"], &rows)
+    output::table(&["TOPIC", "PARTITION", "BEFORE", "OFFSET"], &rows)?;
+    output::dry_run_notice(args.dry_run);
+    Ok(())
 }
 
 async fn commit_offsets(
@@ -123,9 +127,9 @@ async fn commit_offsets(
 async fn target_offsets(
     client: &Client,
     args: &ResetArgs,
-    previous: &BTreeMap<PartitionKey, u64>,
+    previous: &BTreeMap<PartitionKey, Option<u64>>,
 ) -> Result<BTreeMap<PartitionKey, u64>, CommandError> {
-    let requested: BTreeMap<PartitionKey, Option<u64>> = match &args.from_file {
+    let mut requested: BTreeMap<PartitionKey, Option<u64>> = match &args.from_file {
         Some(path) => {
             let name = path.display();
             let bytes = std::fs::read(path)
@@ -139,6 +143,7 @@ async fn target_offsets(
             .map(|at| (at, None))
             .collect(),
     };
+    requested.retain(|(_, number), _| args.partition.is_empty() || args.partition.contains(number));
     let keys: Vec<PartitionKey> = requested.keys().cloned().collect();
     let uncommitted = client.with_isolation(Isolation::ReadUncommitted);
     let (starts, stable_ends, ends) = (
@@ -172,7 +177,7 @@ async fn target_offsets(
                 found.as_ref().and_then(|found| found.get(&key)).map_or(stable, |at| *at)
             }
             (None, Some(by)) => {
-                let before = previous.get(&key).copied().unwrap_or(start);
+                let before = previous.get(&key).copied().flatten().unwrap_or(start);
                 before.saturating_add_signed(by)
             }
             (None, None) => from_file.unwrap_or(start),
@@ -182,14 +187,16 @@ async fn target_offsets(
     Ok(requested.into_iter().map(offset).collect())
 }
 
-/// Returns the partitions selected by `--topic` and `--partition`, or all with a committed offset.
+/// Returns the partitions selected by `--topic` and `--partition`, or else those of the group.
 async fn selected_partitions(
     client: &Client,
     args: &ResetArgs,
-    previous: &BTreeMap<PartitionKey, u64>,
+    previous: &BTreeMap<PartitionKey, Option<u64>>,
 ) -> Result<Vec<PartitionKey>, CommandError> {
     if args.topic.is_empty() {
-        return Ok(previous.keys().cloned().collect());
+        // A shift needs an offset to start from.
+        let selected = previous.iter().filter(|(_, offset)| args.by.is_none() || offset.is_some());
+        return Ok(selected.map(|(key, _)| key.clone()).collect());
     }
     let topics: Vec<&str> = args.topic.iter().map(String::as_str).collect();
     let mut keys = Vec::new();

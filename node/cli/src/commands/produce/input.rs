@@ -6,6 +6,7 @@ use kontiki_client::{Header, NewRecord};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::encoder::Encoder;
 use super::sender::Sender;
 use super::{InputArg, ProduceArgs};
 use crate::commands::CommandError;
@@ -16,11 +17,14 @@ use crate::text::Line;
 
 /// Opens standard input. If it is a regular file, validates every line first, so that an invalid
 /// line fails the command before any record is written.
-pub(super) fn validated_stdin(args: &ProduceArgs) -> Result<Lines, CommandError> {
+pub(super) fn validated_stdin(
+    args: &ProduceArgs,
+    encoder: &Encoder,
+) -> Result<Lines, CommandError> {
     let mut lines = Lines::from_stdin(args.encoding)?;
     let topic: Arc<str> = Arc::from("");
     let add_note = |error: CommandError| error.with_note("nothing was written");
-    lines.check(|line| record(args, topic.clone(), line).map(drop)).map_err(add_note)?;
+    lines.check(|line| record(args, encoder, topic.clone(), line).map(drop)).map_err(add_note)?;
     Ok(lines)
 }
 
@@ -29,6 +33,7 @@ pub(super) fn validated_stdin(args: &ProduceArgs) -> Result<Lines, CommandError>
 pub(super) async fn send(
     lines: Lines,
     args: &ProduceArgs,
+    encoder: &Encoder,
     sender: &mut Sender,
 ) -> Result<(), CommandError> {
     let mut lines = lines.read();
@@ -42,7 +47,7 @@ pub(super) async fn send(
         };
         let Some(line) = line else { return Ok(()) };
         let number = line.as_ref().map_or(0, |line| line.number);
-        match line.and_then(|line| record(args, sender.topic(), line)) {
+        match line.and_then(|line| record(args, encoder, sender.topic(), line)) {
             Ok(None) => {}
             Ok(Some(mut record)) => {
                 record.headers.extend(headers.iter().cloned());
@@ -56,6 +61,7 @@ pub(super) async fn send(
 /// Converts a line to a record. Returns `None` for a blank line in JSON or keyed input.
 fn record(
     args: &ProduceArgs,
+    encoder: &Encoder,
     topic: Arc<str>,
     line: Line,
 ) -> Result<Option<NewRecord>, CommandError> {
@@ -65,6 +71,7 @@ fn record(
     let record = match (args.input, separator) {
         (InputArg::Json, _) if is_blank => return Ok(None),
         (InputArg::Json, _) => from_json(topic, &line.bytes),
+        (InputArg::Lines, _) if is_blank && encoder.encodes_values() => return Ok(None),
         (InputArg::Lines, None) => Ok(NewRecord::new(topic, line.bytes)),
         (InputArg::Lines, Some(separator)) => match split(line.bytes, separator) {
             Some((key, value)) => Ok(NewRecord::new(topic, value).key(key)),
@@ -76,6 +83,7 @@ fn record(
             }
         },
     };
+    let record = record.and_then(|record| encoder.encode(record));
     let mut record = record.map_err(|error| error.context(format!("line {number}")))?;
     record.partition = args.partition.or(record.partition);
     Ok(Some(record))
@@ -174,7 +182,7 @@ mod tests {
             String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
         };
         let line = Line { number: 3, bytes: line.into() };
-        match record(&cli.args, topic(), line) {
+        match record(&cli.args, &Encoder::default(), topic(), line) {
             Ok(record) => Ok(record.map(|record| (text(record.key), text(record.value)))),
             Err(error) => Err(error.to_string()),
         }

@@ -144,28 +144,37 @@ pub(super) fn version_number(text: &str) -> Result<u32, String> {
     })
 }
 
-fn reference(text: &str) -> Result<Reference, String> {
-    let expected = "expected NAME=SUBJECT or NAME=SUBJECT:VERSION";
-    let (name, target) = text.split_once('=').ok_or(expected)?;
+/// Parses `SUBJECT[:VERSION]`. The version 0 is the latest.
+pub(in crate::commands) fn subject_version(text: &str) -> Result<(String, u32), String> {
     // A subject may contain colons.
     let is_version = |end: &str| end == "latest" || end.bytes().all(|byte| byte.is_ascii_digit());
-    let (subject, version) = match target.rsplit_once(':').filter(|(_, end)| is_version(end)) {
+    let (subject, version) = match text.rsplit_once(':').filter(|(_, end)| is_version(end)) {
         Some((subject, version)) => (subject, version_number(version)?),
-        None => (target, 0),
+        None => (text, 0),
     };
-    if name.is_empty() || subject.is_empty() {
-        return Err(expected.to_owned());
+    if subject.is_empty() {
+        return Err("the subject is empty".to_owned());
     }
-    Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
+    Ok((subject.to_owned(), version))
+}
+
+fn reference(text: &str) -> Result<Reference, String> {
+    let parts = text.split_once('=').filter(|(name, _)| !name.is_empty());
+    let (name, target) = parts.ok_or("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
+    let (subject, version) = subject_version(target)?;
+    Ok(Reference { name: name.to_owned(), subject, version })
 }
 
 /// Returns the name of an input for messages.
-pub(super) fn display(path: &Path) -> String {
+pub(in crate::commands) fn display(path: &Path) -> String {
     if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }
 
 /// Reads a text file, or standard input for `-`. The text has at most `bytes_max` bytes in UTF-8.
-pub(super) fn read_text(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
+pub(in crate::commands) fn read_text(
+    path: &Path,
+    bytes_max: usize,
+) -> Result<String, CommandError> {
     let text = if path == Path::new("-") {
         decode(io::stdin().lock(), bytes_max)
     } else {

@@ -20,8 +20,11 @@ pub struct GetArgs {
     /// Version number [default: latest]
     #[arg(value_name = "VERSION", value_parser = version_number)]
     number: Option<u32>,
+    /// Same as the argument VERSION
+    #[arg(long, value_parser = version_number, conflicts_with = "number")]
+    version: Option<u32>,
     /// Schema id, as found in serialized values
-    #[arg(long, conflicts_with = "subject")]
+    #[arg(long, conflicts_with_all = ["subject", "version"])]
     id: Option<u32>,
     /// Also find soft-deleted versions
     #[arg(long)]
@@ -57,6 +60,9 @@ pub struct DeleteArgs {
     /// Version number, or latest [default: all versions]
     #[arg(value_name = "VERSION", value_parser = version_number)]
     number: Option<u32>,
+    /// Same as the argument VERSION
+    #[arg(long, value_parser = version_number, conflicts_with = "number")]
+    version: Option<u32>,
     /// Remove versions that are already soft-deleted; values written with them may become
     /// unreadable. Without this flag, their schemas can still be read by id
     #[arg(long)]
@@ -71,7 +77,8 @@ pub(super) async fn get(admin: &Admin, args: GetArgs, json: bool) -> Result<(), 
     } else {
         let mut request = v1::GetSchemaVersionRequest::default();
         request.subject = args.subject.unwrap_or_default();
-        (request.version, request.deleted) = (args.number.unwrap_or(0), args.deleted);
+        request.version = args.number.or(args.version).unwrap_or(0);
+        request.deleted = args.deleted;
         let found = admin.get_schema_version(request).await?;
         let mut document = version_json(&found.version.unwrap_or_default());
         document["referenced_by"] = Value::from(found.referenced_by);
@@ -116,7 +123,8 @@ pub(super) async fn delete(
     args: DeleteArgs,
     json: bool,
 ) -> Result<(), CommandError> {
-    let DeleteArgs { subject, number, permanent } = args;
+    let DeleteArgs { subject, number, version, permanent } = args;
+    let number = number.or(version);
     let mut request = v1::DeleteSchemasRequest::default();
     (request.subject, request.version, request.permanent) = (subject.clone(), number, permanent);
     let versions = admin.delete_schemas(request).await?.versions;

@@ -81,6 +81,7 @@ pub(super) async fn run(
     let counted = peer.charge_to(&identity.client);
     counted.map_err(|error| AmqpError::new(AmqpError::NOT_ALLOWED, error.detail))?;
     let session = broker.session(listener.clone(), identity.client);
+    let session = session.with_address(peer.remote_address());
     let from = peer.remote_address().map_or_else(|| session.consumer_id(), |from| from.to_string());
     let at = listener.name.as_deref().unwrap_or("amqp");
     let info = ConnectionInfo {

@@ -74,6 +74,7 @@ impl ConnectionAuth<'_> {
 
     fn replace_session(&self, client: Client) -> Result<(), AmqpError> {
         let session = self.gateway.broker.session(self.gateway.listener.clone(), client);
+        let session = session.with_address(self.conn.host().session().address());
         self.conn.set_host(self.conn.host().with_session(session)?);
         Ok(())
     }

@@ -1,8 +1,10 @@
 //! Tests of previews and of messages to send.
 
+use bytes::Bytes;
 use serde_json::json;
 
 use super::*;
+use crate::encoding::NewContent;
 
 #[test]
 fn a_preview_is_text_json_or_hex() {

@@ -114,5 +114,7 @@ async fn a_finding_names_the_largest_backlogs_and_counts_the_others() {
     eventually("all figures are known", is_complete).await;
     let finding = &node.view("/api/overview", "").await["attention"][0];
     assert_eq!((&finding["kind"], &finding["more"]), (&"no_consumer".into(), &2.into()));
-    assert_eq!(finding["objects"][0], json!({ "name": "jobs.7", "count": 7 }));
+    let text = "No consumer is receiving 7 messages.";
+    let first = json!({ "name": "jobs.7", "count": 7, "text": text, "clients": [] });
+    assert_eq!(finding["objects"][0], first);
 }

@@ -70,7 +70,7 @@ async fn a_recreated_queue_does_not_show_the_history_of_its_predecessor() {
 #[tokio::test]
 async fn a_limit_of_zero_disables_the_history_and_bad_input_is_refused() {
     let node = node(AccessOptions::default()).await;
-    node.broker.record_history(0).await;
+    tokio::spawn(node.broker.record_history(0));
     assert_eq!(node.view(CLUSTER, "").await["state"], "disabled");
     assert_eq!(node.view("/api/history/peaks", "").await, Value::Null);
     for path in ["series", "series?kind=shard", "series?kind=queue&range=7d", "peaks?size=1"] {

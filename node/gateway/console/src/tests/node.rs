@@ -14,7 +14,7 @@ use kontiki_broker::topics;
 use serde_json::Value;
 
 use super::*;
-use crate::{Mode, Options};
+use crate::{Login, Mode, Options};
 
 pub(super) struct TestNode {
     pub(super) address: SocketAddr,
@@ -36,6 +36,11 @@ pub(super) async fn node(access: AccessOptions) -> TestNode {
 }
 
 pub(super) async fn node_in_mode(access: AccessOptions, mode: Mode) -> TestNode {
+    node_with(access, Options { mode, ..Options::default() }).await
+}
+
+pub(super) async fn node_with(access: AccessOptions, options: Options) -> TestNode {
+    let login = Login::new(&options, &access).expect("the files are valid").map(Arc::new);
     let clock = Arc::new(|| 1_700_000_000_000);
     let start = BrokerConfig { access, clock, ..testing::start(&Disk::new(), 0) };
     let base = testing::TestNode::start(start).await;
@@ -45,7 +50,8 @@ pub(super) async fn node_in_mode(access: AccessOptions, mode: Mode) -> TestNode 
         metrics: Arc::new(String::new),
         ready: Arc::new(move || probe_broker.is_ready().map(|()| probe_broker.warning())),
         broker: Arc::new(move || Some(console_broker.clone())),
-        options: Arc::new(Options { mode, ..Options::default() }),
+        options: Arc::new(options),
+        login,
     };
     let (address, stop, _) = listen(endpoint, LIMITS).await;
     TestNode { address, base, _stop: stop }

@@ -27,6 +27,7 @@ async fn node(limits: Limits) -> Node {
         }),
         broker: Arc::new(|| None),
         options: Arc::default(),
+        login: None,
     };
     let (address, stop, task) = listen(endpoint, limits).await;
     Node { address, is_ready, stop, task }

@@ -92,7 +92,9 @@ async fn dead_letters_that_wait_for_a_missing_target_are_explained() {
     change(&node, "create", json!({ "name": "jobs", "settings": settings })).await;
     node.send("jobs", 1).await;
     node.send("jobs", 1).await;
-    let problems = node.view("/api/queue?name=jobs", "").await["problems"].clone();
+    let read = async || node.view("/api/queue?name=jobs", "").await["problems"].clone();
+    eventually("the queue is diagnosed", async || read().await[1].is_object()).await;
+    let problems = read().await;
     assert!(problems[0]["text"].to_string().contains("No consumer"), "{problems}");
     assert_eq!(problems[1]["level"], "critical", "{problems}");
     assert!(problems[1]["text"].to_string().contains("does not exist"), "{problems}");
@@ -131,7 +133,10 @@ async fn contents_need_the_mode_and_the_right_to_read() {
     let is_visible = async || status(&node, "/api/queue?name=jobs", ANN).await == "200";
     eventually("the rule takes effect", is_visible).await;
 
-    let can = json!({ "read": false, "write": true, "alter": false, "delete": false });
+    let can = json!({
+        "read": false, "browse": false, "redrive": false, "write": true, "alter": false,
+        "delete": false,
+    });
     assert_eq!(node.view("/api/queue?name=jobs", ANN).await["can"], can);
     assert_eq!(node.view("/api/queue/links?name=jobs", ANN).await["source_count"], 0);
     assert_eq!(status(&node, "/api/queue?name=payments", ANN).await, "403");

@@ -4,8 +4,7 @@ mod roles;
 mod rules;
 mod users;
 
-use kontiki_broker::Error;
-use kontiki_broker::access::{Right, Scope};
+use kontiki_broker::{Error, Operation};
 
 use crate::request::{Route, ViewRequest, json, route};
 
@@ -39,12 +38,12 @@ struct Named {
 /// Answers every user. The page asks for more only with `can.describe`, so it causes no denials.
 fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let client = request.session.client();
-    let may = |right| client.allowed_on(right, Scope::Access);
-    let roles = if may(Right::Describe) { roles::names(request.session)? } else { Vec::new() };
+    let may = |operation| request.session.can(operation, "");
+    let roles = if may(Operation::ListUsers) { roles::names(request.session)? } else { Vec::new() };
     json(&serde_json::json!({
         "has_logins": request.broker.authenticator().is_enabled(),
         "own_roles": client.roles(),
         "roles": roles,
-        "can": { "describe": may(Right::Describe), "alter": may(Right::Alter) },
+        "can": { "describe": may(Operation::ListUsers), "alter": may(Operation::AlterUser) },
     }))
 }

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use kontiki_broker::Error;
-use kontiki_broker::access::{Right, Scope};
 use kontiki_broker::connections::{ClientConnection, ConnectionOrder, ConnectionQuery, ROWS_MAX};
+use kontiki_broker::{Error, Operation};
 use serde::{Deserialize, Serialize};
 
 use crate::list::{ListPage, ListQuery};
@@ -117,7 +116,7 @@ async fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
         silent: listed.unresponsive,
         can: Can {
             see_all: session.sees_all_connections(),
-            close: session.client().allowed_on(Right::Alter, Scope::Cluster),
+            close: session.can(Operation::CloseConnection, ""),
         },
     })
 }

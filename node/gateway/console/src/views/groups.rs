@@ -4,7 +4,7 @@ mod detail;
 mod list;
 mod reset;
 
-pub(super) use self::list::{Row, is_behind, row};
+pub(super) use self::list::{Row, row};
 use crate::request::{Route, route};
 
 pub(super) const ROUTES: &[Route] = &[

@@ -7,7 +7,7 @@ use kontiki_broker::activity::{QueueActivity, VisibleActivity};
 use kontiki_broker::cluster::{ClusterDescription, NodeDescription, Problem};
 use serde::Serialize;
 
-use super::attention::{self, Finding};
+use super::attention::{self, Card};
 use super::{Badge, Rates, groups, level, queues, seconds, subscriptions, sum};
 use crate::request::{Route, ViewRequest, route};
 
@@ -33,7 +33,7 @@ struct Overview {
     groups: usize,
     /// The groups with the highest lag.
     lagging_groups: Vec<groups::Row>,
-    attention: Vec<Finding>,
+    attention: Vec<Card>,
     /// Whether all statistics are known, so that an empty `attention` can be trusted.
     is_complete: bool,
     silent: Vec<u32>,
@@ -96,6 +96,7 @@ struct Queues {
 async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let description = request.session.overview()?;
     let activity = request.session.activity().await?;
+    let attention = attention::cards(request.session, &activity).await;
     let now_ms = activity.time_ms();
     let mut longest: Vec<&QueueActivity> =
         activity.queues().filter(|queue| available_count(queue) > 0).collect();
@@ -113,12 +114,12 @@ async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         },
         queues: queue_totals(&activity),
         subscriptions: activity.subscriptions().count(),
-        longest: longest.iter().take(TOP_COUNT).map(|queue| queues::row(queue, now_ms)).collect(),
+        longest: longest.iter().take(TOP_COUNT).map(|it| queues::row(it, &activity)).collect(),
         behind: behind.iter().take(TOP_COUNT).map(|one| subscriptions::row(one, now_ms)).collect(),
         groups: activity.groups().count(),
         lagging_groups: lagging.into_iter().take(TOP_COUNT).map(groups::row).collect(),
-        attention: attention::findings(&activity),
-        is_complete: attention::is_complete(&activity),
+        attention,
+        is_complete: activity.is_complete(),
         silent: activity.unresponsive().to_vec(),
     };
     request.render(description.as_deref(), overview)

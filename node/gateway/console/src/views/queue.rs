@@ -21,6 +21,7 @@ use crate::request::{Route, route};
 
 pub(super) const ROUTES: &[Route] = &[
     route!(Status "queue" => status::view),
+    route!(Status "queue/consumers" => status::consumers),
     route!(Status "queue/links" => sync status::links),
     route!(Read "queue/messages" => messages::browse),
     route!(Read "queue/follow" => messages::follow),

@@ -1,11 +1,10 @@
 //! The queues page: message counts, age of the oldest message, and throughput.
 
 use kontiki_broker::Error;
-use kontiki_broker::activity::{QueueActivity, QueueStats};
-use kontiki_broker::queues::BreakerState;
+use kontiki_broker::activity::{QueueActivity, VisibleActivity};
 use serde::Serialize;
 
-use super::{Badge, Rates, seconds, sort_key};
+use super::{Badge, Rates, attention, seconds, sort_key};
 use crate::list::Column;
 use crate::request::{Route, ViewRequest, route};
 
@@ -44,25 +43,25 @@ const COLUMNS: [Column<QueueActivity>; 11] = [
 
 async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let list = request.list(|activity, query| {
-        let to_row = |queue: &QueueActivity| row(queue, activity.time_ms());
+        let to_row = |queue: &QueueActivity| row(queue, activity);
         query.select(activity.queues(), |queue| &queue.queue, &COLUMNS, to_row)
     });
     list.await
 }
 
 /// Builds a queue's row, for this page and the overview.
-pub(super) fn row(queue: &QueueActivity, now_ms: i64) -> Row {
+pub(super) fn row(queue: &QueueActivity, activity: &VisibleActivity) -> Row {
     let content = queue.stats.as_ref();
     let oldest_ms = content.and_then(|content| content.oldest_ms);
     Row {
         name: queue.queue.clone(),
-        notes: content.map(|content| badges(queue, content)).unwrap_or_default(),
+        notes: badges(queue, activity),
         is_dead_letter: queue.is_dead_letter,
         available: content.map(|content| content.available),
         leased: content.map(|content| content.leased),
         scheduled: content.map(|content| content.scheduled),
         moving: content.map(|content| content.moving),
-        oldest_s: oldest_ms.map(|oldest| seconds(oldest, now_ms)),
+        oldest_s: oldest_ms.map(|oldest| seconds(oldest, activity.time_ms())),
         consumers: content.map(|content| content.consumers),
         bytes: content.map(|content| content.bytes),
         flow: queue.flow.map(Rates::from),
@@ -70,24 +69,10 @@ pub(super) fn row(queue: &QueueActivity, now_ms: i64) -> Row {
 }
 
 /// Returns the badges that explain why the queue's messages are not being consumed.
-fn badges(queue: &QueueActivity, content: &QueueStats) -> Vec<Badge> {
-    let has_dead_letters = queue.is_dead_letter && queue.dead_letters() > Some(0);
-    let all = [
-        (content.breaker == BreakerState::Open, "warning", "breaker open"),
-        (content.breaker == BreakerState::HalfOpen, "warning", "breaker half-open"),
-        (has_dead_letters, "warning", "dead letters"),
-        (is_unconsumed(queue), "warning", "no consumer"),
-        (content.stuck > 0, "warning", "transfer stuck"),
-        (content.stuck == 0 && content.moving > 0, "notice", "in transfer"),
-        (queue.is_retry, "plain", "retry queue"),
-    ];
-    all.into_iter().filter(|it| it.0).map(|(_, level, text)| Badge::new(level, text)).collect()
-}
-
-/// Whether a work queue has available messages, and nothing receives them.
-pub(super) fn is_unconsumed(queue: &QueueActivity) -> bool {
-    // A client that polls without waiting receives messages, but may not count as a consumer.
-    let is_polled = queue.flow.is_some_and(|flow| flow.records_out > 0.0);
-    let is_waiting = queue.stats.is_some_and(|it| it.available > 0 && it.consumers == 0);
-    is_waiting && !(is_polled || queue.is_dead_letter || queue.is_retry)
+fn badges(queue: &QueueActivity, activity: &VisibleActivity) -> Vec<Badge> {
+    let mut all = attention::badges(activity.queue_symptoms(queue));
+    let is_moving = queue.stats.is_some_and(|it| it.stuck == 0 && it.moving > 0);
+    all.extend(is_moving.then(|| Badge::new("notice", "in transfer")));
+    all.extend(queue.is_retry.then(|| Badge::new("plain", "retry queue")));
+    all
 }

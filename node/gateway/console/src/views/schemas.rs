@@ -1,8 +1,7 @@
 //! The subjects of the schema registry, and their versions. The browser compares versions.
 
-use kontiki_broker::Error;
-use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::schemas::{Converter, Format, Reference, Selector, SubjectSummary, Version};
+use kontiki_broker::{Error, Operation};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -57,7 +56,7 @@ async fn subject(request: &ViewRequest<'_>) -> Result<String, Error> {
         Ok::<_, Error>((versions, configs, session.list_converters(&name).await?))
     };
     let (versions, configs, converters) = in_time(REGISTRY, Box::pin(read)).await?;
-    let may_read = session.client().allowed(Right::Read, Kind::Subject, &name);
+    let may_read = session.can(Operation::GetSchemaVersion, &name);
     let version = |one: &Version| {
         json!({
             "version": one.version,

@@ -13,6 +13,7 @@ struct SessionView<'a> {
     version: &'static str,
     /// The user's name; null without logins.
     user: Option<&'a str>,
+    can_log_out: bool,
     read_refusal: Option<&'a str>,
     write_refusal: Option<&'a str>,
 }
@@ -22,6 +23,7 @@ fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let view = SessionView {
         version: env!("CARGO_PKG_VERSION"),
         user: has_logins.then(|| request.session.client().principal().name()),
+        can_log_out: request.can_log_out,
         read_refusal: request.read_refusal.as_deref(),
         write_refusal: request.write_refusal.as_deref(),
     };

@@ -4,14 +4,11 @@ use kontiki_broker::Error;
 use kontiki_broker::activity::SubscriptionActivity;
 use serde::Serialize;
 
-use super::{Badge, seconds, sort_key};
+use super::{Badge, attention, seconds, sort_key};
 use crate::list::Column;
 use crate::request::{Route, ViewRequest, route};
 
 pub(super) const ROUTES: &[Route] = &[route!(Status "subscriptions" => view)];
-
-/// A subscription is behind once its oldest unacknowledged record is this old.
-const BEHIND_S_MIN: u64 = 60;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
@@ -45,20 +42,11 @@ pub(super) fn row(one: &SubscriptionActivity, now_ms: i64) -> Row {
     let behind = one.lag.map(|behind| behind.0);
     Row {
         name: one.subscription.clone(),
-        notes: problem(one, now_ms).map(|text| Badge::new("warning", text)).into_iter().collect(),
+        notes: attention::badges(one.symptom(now_ms)),
         pattern: one.pattern.clone(),
         behind,
         oldest_s: one.lag.and_then(|behind| behind.1).map(|oldest| seconds(oldest, now_ms)),
         attached: one.attached,
         is_feed: one.is_feed,
     }
-}
-
-/// Returns the reason why a subscription needs attention.
-pub(super) fn problem(one: &SubscriptionActivity, now_ms: i64) -> Option<&'static str> {
-    let (_, oldest_ms) = one.lag.filter(|(records, _)| *records > 0)?;
-    if one.attached.is_none() && !one.is_feed {
-        return Some("no consumer");
-    }
-    (seconds(oldest_ms?, now_ms) >= BEHIND_S_MIN).then_some("behind")
 }

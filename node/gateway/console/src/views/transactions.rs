@@ -1,11 +1,11 @@
 //! Unfinished units of work and Kafka transactions, and an operator's decisions on them.
 
 use futures_util::future::join_all;
-use kontiki_broker::access::{Kind, Right};
+use kontiki_broker::diagnosis::transaction_symptom;
 use kontiki_broker::transactions::admin::TransactionInfo;
 use kontiki_broker::transactions::inspection::{Holding, HoldingKind, Inspection};
 use kontiki_broker::transactions::{Decision, State, TransactionId};
-use kontiki_broker::{Error, Session};
+use kontiki_broker::{Error, Operation, Session};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -34,6 +34,8 @@ struct Row {
     state: &'static str,
     started_ms: i64,
     age: u64,
+    /// Whether the broker has a finding on the transaction.
+    is_stalled: bool,
     /// The seconds until an open transaction is aborted.
     timeout: Option<u64>,
     shards: Vec<u32>,
@@ -54,8 +56,7 @@ struct Holdings {
 impl Row {
     fn of(session: &Session, transaction: &TransactionInfo) -> Self {
         let now_ms = session.time_ms();
-        let may_decide =
-            session.client().allowed(Right::Alter, Kind::Transaction, &transaction.name);
+        let may_decide = session.can(Operation::DecideTransaction, &transaction.name);
         Self {
             id: transaction.id.to_string(),
             name: transaction.name.clone(),
@@ -70,6 +71,7 @@ impl Row {
             },
             started_ms: transaction.started_ms,
             age: seconds(transaction.started_ms, now_ms),
+            is_stalled: transaction_symptom(transaction, now_ms).is_some(),
             timeout: transaction.deadline_ms.map(|deadline_ms| seconds(now_ms, deadline_ms)),
             shards: transaction.shards.clone(),
             holdings: None,

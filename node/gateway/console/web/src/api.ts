@@ -1,7 +1,7 @@
 // Requests to the node that serves the page.
 
 import { useEffect, useState } from 'preact/hooks';
-import { href, type Params } from './router';
+import { BASE, href, type Params } from './router';
 
 const POLL_INTERVAL_MS = 2_000;
 const HEARTBEAT_TIMEOUT_MS = 5_000;
@@ -10,26 +10,30 @@ const READ_TIMEOUT_MS = 30_000;
 /** Longer than the node waits for a request's body, and then for the change. */
 const CHANGE_TIMEOUT_MS = 120_000;
 const CHANGED = 'changed';
+const UNANSWERED = 'The node is not responding.';
 
 /** A failed request. The status is 0 if the node did not respond. */
 export class ApiError extends Error {
   readonly status: number;
+  /** The URL that starts single sign-on, if that would help. */
+  readonly loginUrl?: string;
 
-  constructor(status: number, message: string) {
+  constructor(status: number, message: string, loginUrl?: string) {
     super(message);
     this.status = status;
+    this.loginUrl = loginUrl;
   }
 }
 
 export const toApiError = (error: unknown): ApiError =>
   error instanceof ApiError ? error : new ApiError(0, (error as Error).message);
 
-async function request<T>(url: string, init: RequestInit, unanswered: string): Promise<T> {
+async function send<T>(url: string, init: RequestInit, unanswered: string): Promise<T> {
   let response: Response;
   let text: string;
   try {
     // An absolute URL, because `fetch` refuses a relative one if the page's URL has credentials.
-    response = await fetch(`${location.origin}/api/${url}`, init);
+    response = await fetch(`${location.origin}${BASE}/${url}`, init);
     text = await response.text();
   } catch {
     throw new ApiError(0, unanswered);
@@ -39,12 +43,58 @@ async function request<T>(url: string, init: RequestInit, unanswered: string): P
   if ([502, 504].includes(response.status)) throw new ApiError(0, unanswered);
   const isText = response.headers.get('Content-Type')?.startsWith('text/plain');
   const reason = (isText && text.trim()) || `The request failed with status ${response.status}.`;
-  throw new ApiError(response.status, reason);
+  throw new ApiError(response.status, reason, response.headers.get('Kontiki-Login') ?? undefined);
+}
+
+const postOf = (input: object): RequestInit => ({
+  method: 'POST',
+  headers: { 'Content-Type': 'application/json' },
+  body: JSON.stringify(input),
+  signal: AbortSignal.timeout(CHANGE_TIMEOUT_MS),
+});
+
+let lastLoginChange: Promise<unknown> = Promise.resolve();
+
+/** Runs one renewal or logout at a time, in all tabs: a provider may accept a token only once. */
+function changeLogin<T>(step: 'refresh' | 'logout'): Promise<T> {
+  const run = (): Promise<T> => send(`auth/${step}`, postOf({}), UNANSWERED);
+  // Pages without TLS have no locks.
+  const locked = async (): Promise<T> =>
+    navigator.locks ? await navigator.locks.request(`login ${BASE}`, run) : run();
+  const change = lastLoginChange.then(locked, locked);
+  lastLoginChange = change;
+  return change;
+}
+
+let renewal: Promise<unknown> | undefined;
+
+/** Renews an expired login, and repeats the request, which the node refused before running it. */
+async function request<T>(url: string, init: RequestInit, unanswered: string): Promise<T> {
+  let loginUrl: string | undefined;
+  try {
+    return await send(`api/${url}`, init, unanswered);
+  } catch (error) {
+    ({ loginUrl } = toApiError(error));
+    if (!loginUrl) throw error;
+  }
+  renewal ??= changeLogin('refresh').finally(() => {
+    renewal = undefined;
+  });
+  await renewal.catch((error: ApiError) => {
+    // While the provider is down, the login page still offers a password.
+    throw error.status === 503 ? new ApiError(503, error.message, loginUrl) : error;
+  });
+  return send(`api/${url}`, init, unanswered);
+}
+
+/** Ends the login here, and then at the provider. */
+export async function logOut(): Promise<void> {
+  location.assign((await changeLogin<{ url: string }>('logout')).url);
 }
 
 /** Reads `/api/PATH` once. */
 export function get<T>(path: string, params?: Params, signal?: AbortSignal): Promise<T> {
-  return request(href(path, params), { signal }, 'The node is not responding.');
+  return request(href(path, params), { signal }, UNANSWERED);
 }
 
 /** Reloads everything that `useApi` shows. */
@@ -54,11 +104,8 @@ export function refresh(): void {
 
 /** Makes a change, and then refreshes everything that `useApi` shows. */
 export async function post<T>(path: string, input: object): Promise<T> {
-  const headers = { 'Content-Type': 'application/json' };
   const unanswered = 'The node did not respond. The change may or may not have been made.';
-  const signal = AbortSignal.timeout(CHANGE_TIMEOUT_MS);
-  const init = { method: 'POST', headers, body: JSON.stringify(input), signal };
-  const result = await request<T>(path, init, unanswered);
+  const result = await request<T>(path, postOf(input), unanswered);
   refresh();
   return result;
 }

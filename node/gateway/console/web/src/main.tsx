@@ -1,17 +1,19 @@
 // The frame around all pages: navigation, health, and the warning about a node that is down.
 
 import { render, type VNode } from 'preact';
-import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
-import { type Loading, useApi } from './api';
+import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks';
+import { type Loading, logOut, refresh, useApi } from './api';
 import { Badges, ErrorText, Name } from './components/text';
 import { TIME_ZONE, time } from './format';
-import { interceptLinks, useQuery } from './router';
+import { LoginPage } from './login';
+import { installRenderingRules } from './rendering';
+import { currentPath, interceptLinks, useQuery } from './router';
 import { NAVIGATION, PAGES } from './routes';
 import { type Session, SessionContext } from './session';
 import './console.css';
 
 function Navigation(): VNode {
-  const current = PAGES[location.pathname].parent ?? location.pathname;
+  const current = PAGES[currentPath()].parent ?? currentPath();
   return (
     <nav class="pages" aria-label="Pages">
       {NAVIGATION.map((group) => (
@@ -46,7 +48,7 @@ function Banner({ state: { data, error, loadedMs } }: { state: Loading<Session> 
 /** Keeps the navigation usable if a page fails to render. */
 function CurrentPage(): VNode {
   const [error] = useErrorBoundary(console.error);
-  const { Component } = PAGES[location.pathname];
+  const { Component } = PAGES[currentPath()];
   return error ? <ErrorText error={error} /> : <Component />;
 }
 
@@ -55,7 +57,7 @@ function Console(): VNode {
   const state = useApi<Session>('session', {}, { isHeartbeat: true });
   const { data: session, error } = state;
   const main = useRef<HTMLElement>(null);
-  const page = `${location.pathname}?${name}`;
+  const page = `${currentPath()}?${name}`;
   const previous = useRef(page);
   useEffect(() => {
     if (previous.current === page) return;
@@ -63,6 +65,14 @@ function Console(): VNode {
     main.current?.focus({ preventScroll: true });
     scrollTo(0, 0);
   }, [page]);
+  const [logoutError, setLogoutError] = useState<Error>();
+  const onLogoutError = ({ message }: Error): void => {
+    setLogoutError(new Error(`The logout is incomplete: ${message}`));
+    refresh();
+  };
+  if (error?.loginUrl) {
+    return <LoginPage url={error.loginUrl} error={error.status === 401 ? logoutError : error} />;
+  }
   return (
     <SessionContext.Provider value={{ session, isStale: error !== undefined }}>
       <header class={error && 'stale'}>
@@ -70,7 +80,7 @@ function Console(): VNode {
           Skip to content
         </a>
         <a class="brand" href="/">
-          <img src="/icon.svg" alt="" width="24" height="24" />
+          <img src="icon.svg" alt="" width="24" height="24" />
           Kontiki
         </a>
         <p class="health" role="status">
@@ -81,9 +91,15 @@ function Console(): VNode {
           )}
         </p>
         <Navigation />
+        {session?.can_log_out && (
+          <button type="button" class="logout" onClick={() => logOut().catch(onLogoutError)}>
+            Log out
+          </button>
+        )}
       </header>
       <main ref={main} id="content" tabIndex={-1}>
         <Banner state={state} />
+        <ErrorText error={logoutError} />
         <div class={error && 'stale'}>
           <CurrentPage key={page} />
         </div>
@@ -115,5 +131,6 @@ document.addEventListener('keydown', (event) => {
   event.preventDefault();
   search.focus();
 });
+installRenderingRules();
 interceptLinks((path) => Object.hasOwn(PAGES, path));
 render(<Console />, document.getElementById('console') as HTMLElement);

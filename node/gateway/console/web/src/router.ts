@@ -7,6 +7,16 @@ export type Params = Record<string, string | number | boolean | null | undefined
 
 const NAVIGATED = 'navigated';
 
+/**
+ * The path under which a proxy serves the console, such as `/kontiki`; otherwise empty. Paths in
+ * the source omit it: `navigate` and `rendering.ts` add it.
+ */
+export const BASE = location.pathname.replace(/\/[^/]*$/, '').replace(/^\/+/, '/');
+
+/** Returns the path of the current page, such as `/queues`. */
+export const currentPath = (): string =>
+  location.pathname.slice(location.pathname.lastIndexOf('/'));
+
 /** Returns a URL with query parameters, such as `href('/queue', { name })`. */
 export function href(path: string, params: Params = {}): string {
   const query = new URLSearchParams();
@@ -19,13 +29,14 @@ export function href(path: string, params: Params = {}): string {
 
 /** Returns the current URL with some query parameters changed or removed. */
 export function hrefWith(changes: Params): string {
-  return href(location.pathname, { ...currentQuery(), ...changes });
+  return href(currentPath(), { ...currentQuery(), ...changes });
 }
 
 export function navigate(url: string, { replace = false }: { replace?: boolean } = {}): void {
   // A second entry for the same URL would make the Back button seem to do nothing.
-  if (replace || url === location.pathname + location.search) history.replaceState(null, '', url);
-  else history.pushState(null, '', url);
+  if (replace || url === currentPath() + location.search)
+    history.replaceState(null, '', BASE + url);
+  else history.pushState(null, '', BASE + url);
   dispatchEvent(new Event(NAVIGATED));
 }
 
@@ -51,7 +62,8 @@ export function useQuery(): Record<string, string | undefined> {
 export function interceptLinks(isPage: (path: string) => boolean): void {
   document.addEventListener('click', (event) => {
     const link = event.target instanceof Element ? event.target.closest('a') : null;
-    const target = link?.getAttribute('href');
+    const url = link?.getAttribute('href');
+    const target = url?.startsWith(BASE) && url.slice(BASE.length);
     const isPlain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
     if (!target || !isPlain || !isPage(target.split('?')[0])) return;
     event.preventDefault();

@@ -9,6 +9,8 @@ export interface Session {
   version: string;
   /** Null without logins. */
   user: string | null;
+  /** Whether the user logged in through single sign-on. */
+  can_log_out: boolean;
   /** Null if the user may not describe the cluster. */
   health: Note | null;
   /** The reason why message contents are unavailable. */

@@ -52,6 +52,10 @@ test('an order is found among the events, and read as a timeline', async (t) => 
   append('order-19', 'OrderPlaced', '{}');
   await button(page, 'Filter').click();
   await hasTexts(streams, ['order-19', 'order-18', 'order-17']);
+  await page.getByLabel('Contains text').fill('ORDER-1');
+  await page.getByLabel('Filter (CEL)').fill('key != "order-17"');
+  await button(page, 'Filter').click();
+  await hasTexts(streams, ['order-19', 'order-18']);
   await link(page, 'customer:bob').click();
   await hasTexts(streams, ['order-18']);
 

@@ -10,7 +10,7 @@ import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, before } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -29,8 +29,8 @@ export const MARKUP = '"><img src=x onerror=alert(1)><script>alert(2)</script>';
 for (const signal of ['SIGHUP', 'SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
 
 /** Starts the program. It does not outlive the tests, and its nodes do not outlive it. */
-function start(words, options) {
-  const child = spawn(KONTIKI_BIN, words, options);
+export function start(words, options, program = KONTIKI_BIN) {
+  const child = spawn(program, words, options);
   const kill = () => child.kill('SIGKILL');
   process.on('exit', kill);
   child.on('exit', () => process.off('exit', kill));
@@ -149,16 +149,24 @@ class Cluster {
     return child;
   }
 
-  /** Opens a page for the test `t`. A script error, or a request to another host, fails it. */
-  async open(t, path, { user, node = 1 } = {}) {
+  /**
+   * Opens a page for the test `t`. A script error, or a request outside `sites`, fails it. The
+   * first of these is the console.
+   */
+  async open(t, path, { user, node = 1, sites = [this.url('', node)] } = {}) {
     const username = user ?? this.environment.KONTIKI_USER;
     const httpCredentials = username ? { username, password: PASSWORD } : undefined;
     const viewport = { width: 1280, height: 800 };
-    const context = await this.browser.newContext({ httpCredentials, viewport, timezoneId: 'UTC' });
+    const context = await this.browser.newContext({
+      httpCredentials,
+      viewport,
+      timezoneId: 'UTC',
+      ignoreHTTPSErrors: true,
+    });
     context.setDefaultTimeout(TIMEOUT_MS);
     if (CONSOLE_BUNDLE) {
       await context.route(/\/console\.(js|css)$/, (route) =>
-        route.fulfill({ path: join(CONSOLE_BUNDLE, new URL(route.request().url()).pathname) }),
+        route.fulfill({ path: join(CONSOLE_BUNDLE, basename(route.request().url())) }),
       );
     }
     const page = await context.newPage();
@@ -169,13 +177,14 @@ class Cluster {
       if (message.type() === 'error' && !isStatus) page.errors.push(message.text());
     });
     page.on('request', (request) => {
-      if (!request.url().startsWith(this.url('/', node))) page.errors.push(request.url());
+      if (!sites.some((site) => request.url().startsWith(`${site}/`)))
+        page.errors.push(request.url());
     });
     t.after(async () => {
       await context.close();
       assert.deepEqual(page.errors, []);
     });
-    await page.goto(this.url(path, node));
+    await page.goto(sites[0] + path);
     return page;
   }
 }
@@ -190,7 +199,7 @@ export function useCluster(options = {}, prepare = () => {}) {
     const args = [
       '--disable-gpu',
       '--disable-quic',
-      '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
+      '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE 127.0.0.2',
     ];
     // One after the other, so that `after` finds whatever has started if the other fails.
     cluster.browser = await chromium.launch({ executablePath, args });
@@ -203,12 +212,22 @@ export function useCluster(options = {}, prepare = () => {}) {
 
 /**
  * Checks the page as it is now, wide in light colors and 390 px wide in dark colors: no violations
- * of accessibility rules, no horizontal scrolling, and no elements made from users' text.
+ * of accessibility rules, no horizontal scrolling, no elements made from users' text, and no
+ * control or direction characters.
  */
 export async function check(page, name) {
   await page.locator('h1').waitFor();
   await page.locator('.loading').first().waitFor({ state: 'detached' });
   assert.equal(await page.locator('img[src=x], [onerror], body script').count(), 0);
+  const shown = await page.evaluate(() => {
+    const labels = [...document.querySelectorAll('[title], [aria-label]')];
+    return [
+      document.title,
+      document.body.textContent,
+      ...labels.map((it) => it.title + it.ariaLabel),
+    ];
+  });
+  assert.doesNotMatch(shown.join(), /(?![\n\t])[\p{Cc}\p{Bidi_Control}]/u, name);
   if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source);
   for (const [width, colorScheme] of [
     [390, 'dark'],

@@ -64,6 +64,21 @@ test('dead letters, backlogs and lag are listed with links', async (t) => {
   await check(page, 'subscriptions');
 });
 
+test('a queue that drops messages shows its limit and its consumer', async (t) => {
+  cluster.cli(['queue', 'create', 'prices', '--set=length_max=2', '--set=overflow=drop-head']);
+  for (const price of ['1', '2', '3']) cluster.cli(['queue', 'send', 'prices', price]);
+  cluster.cli(['queue', 'receive', 'prices', '--consumer=ticker']);
+
+  const page = await cluster.open(t, '/', { node: 2 });
+  const finding = card(page, 'Dropped messages');
+  await finding.getByText(/grpc 127\.0\.0\.1:\d+ ticker/).waitFor();
+  await finding.getByRole('link', { name: 'prices' }).click();
+  await page.getByText('Length, of 2').waitFor();
+  await page.getByText('recently dropped 1 message').waitFor();
+  await page.getByRole('row', { name: /^127\.0\.0\.1:\d+ ticker grpc/ }).waitFor();
+  await check(page, 'queue-dropping');
+});
+
 test('a node that is down is reported with advice, and the figures as incomplete', async (t) => {
   const page = await cluster.open(t, '/');
   process.kill(cluster.pids[2], 'SIGKILL');

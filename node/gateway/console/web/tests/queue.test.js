@@ -26,9 +26,13 @@ test('a queue is created, filled, edited, purged and deleted', async (t) => {
   await check(page, 'queues-empty');
   await button(page, 'Create queue').click();
   await dialog.getByLabel('Name', { exact: true }).fill(name);
-  await dialog.getByLabel('Dead-letter queue').fill('invoices-failed');
-  await dialog.getByLabel('Other settings').fill('priority_max=5\nfair_groups=true');
+  await dialog.getByLabel('dead_letter', { exact: true }).fill('invoices-failed');
+  await dialog.getByText('delivered again. Default: 30 s.').waitFor();
+  assert.equal(await dialog.getByLabel('fair_groups').isVisible(), false);
   await check(page, 'queue-create');
+  await dialog.getByText('More settings').click();
+  await dialog.getByLabel('fair_groups').selectOption('true');
+  await dialog.getByLabel('Other settings').fill('priority_max=5\nlabel.team=billing');
   await button(dialog, 'Create').click();
   await page.getByText('"invoices-failed" does not exist').waitFor();
 
@@ -47,9 +51,12 @@ test('a queue is created, filled, edited, purged and deleted', async (t) => {
   await link(page, 'Settings').click();
   await button(page, 'Edit settings').click();
   await dialog.getByLabel('lease_ms', { exact: true }).fill('45s');
+  assert.equal(await dialog.getByLabel('label.team').inputValue(), 'billing');
+  await check(page, 'queue-edit');
   await button(dialog, 'Save').click();
   await page.getByRole('row', { name: /lease_ms.*45000/ }).waitFor();
-  assert.equal(describe(name).settings.lease_ms, '45000');
+  const { lease_ms, fair_groups } = describe(name).settings;
+  assert.deepEqual([lease_ms, fair_groups], ['45000', 'true']);
   await check(page, 'queue-settings');
 
   await button(page, 'Purge').click();

@@ -208,7 +208,7 @@ test('a topic is created, written to, edited, purged and deleted', async (t) => 
     await dialog.waitFor({ state: 'detached' });
   };
   await field(dialog, 'Name').fill('letters');
-  await field(dialog, 'Retention').fill('1d');
+  await field(dialog, 'retention_ms').fill('1d');
   await check(page, 'topic-create');
   await confirm('Create');
   await page.getByText('No records. Send one').waitFor();

@@ -53,6 +53,8 @@ pub(super) async fn describe_queue(
         breaker,
         trend: _,
         message_bytes: _,
+        counted_messages,
+        counted_bytes,
     } = service.session.describe_queue(&queue).await?;
     Ok(v1::DescribeQueueResponse {
         queue,
@@ -74,6 +76,8 @@ pub(super) async fn describe_queue(
         moved_total: totals.moved,
         purged_total: totals.purged,
         duplicates_total: totals.duplicates,
+        counted_messages,
+        counted_bytes,
         consumers,
         active_consumer: active_consumer.unwrap_or_default(),
         breaker: match breaker {

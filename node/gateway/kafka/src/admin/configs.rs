@@ -14,6 +14,7 @@ pub(super) mod incremental_alter;
 pub(super) mod list;
 pub(super) mod mirror;
 mod node;
+pub(super) mod stored;
 mod table;
 
 /// Kafka's config resource type codes.

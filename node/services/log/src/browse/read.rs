@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_filter::{Filter, Meta};
+use kontiki_filter::Meta;
 use kontiki_records::{Batch, Decompressor, Header, RecordRef};
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::filters::YieldBudget;
+use kontiki_shards::filters::{ScanFilter, YieldBudget};
 use kontiki_shards::{Error, Routing};
 use tokio::time::{Instant, timeout};
 
 use super::request::{Browse, FoundRecord, Origin};
 use crate::Log;
 use crate::fetch::{FetchPartition, FetchedRecords, Isolation, Request, fan_out};
-use crate::serve::select::evaluate;
+use crate::serve::select::RecordHeaders;
 
 /// Maximum time of one part, from the first response.
 const TIME_MAX: Duration = Duration::from_millis(200);
@@ -56,7 +56,7 @@ impl Window {
 
 pub(super) struct Reader<'a> {
     browse: &'a Browse,
-    filter: Option<Filter>,
+    filter: ScanFilter,
     started: Option<Instant>,
     bytes: usize,
     turn: YieldBudget,
@@ -64,7 +64,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(browse: &'a Browse, filter: Option<Filter>) -> Self {
+    pub(super) fn new(browse: &'a Browse, filter: ScanFilter) -> Self {
         let (turn, decompressor) = (YieldBudget::default(), Decompressor::default());
         Self { browse, filter, started: None, bytes: 0, turn, decompressor }
     }
@@ -176,12 +176,23 @@ impl<'a> Reader<'a> {
     /// Keeps a record of the batch `bytes` if it matches. Returns the cost of the filter.
     fn select(&mut self, window: &mut Window, record: &RecordRef<'_>, bytes: &Bytes) -> u64 {
         let Browse { topic, key, max, .. } = self.browse;
-        if key.is_some() && key.as_deref() != record.key {
-            return 0;
+        let (named, mut steps) = (RecordHeaders(record), 0);
+        if let Some(wanted) = key.as_deref().filter(|wanted| Some(*wanted) != record.key) {
+            let json = self.filter.decode_key(record.key, &named, &mut steps);
+            // A decoded string also matches without its quotes.
+            let is_wanted = |json: &[u8]| {
+                json == wanted || matches!(json, [b'"', text @ .., b'"'] if text == wanted)
+            };
+            if !json.as_deref().is_some_and(is_wanted) {
+                return steps;
+            }
         }
-        let meta = Meta { topic, partition: window.partition, ..Meta::default() };
-        let evaluation = self.filter.as_ref().map(|filter| evaluate(filter, record, meta));
-        if evaluation.as_ref().is_none_or(|it| matches!(it.matches, Ok(true))) {
+        let (offset, timestamp_ms) = (record.offset.cast_unsigned(), record.timestamp);
+        let meta =
+            Meta { topic, partition: window.partition, offset, timestamp_ms, ..Meta::default() };
+        let evaluation =
+            self.filter.evaluate(&named, record.key, record.value.unwrap_or_default(), meta);
+        if evaluation.matches == Ok(true) {
             let share = |part: Option<&[u8]>| part.map(|part| bytes.slice_ref(part));
             // A header can take two bytes in its batch, and 64 here.
             self.bytes += record.headers.len() * size_of::<Header>();
@@ -190,8 +201,8 @@ impl<'a> Reader<'a> {
                 .map(|(name, value)| Header { name: bytes.slice_ref(name), value: share(value) });
             window.found.push_back(FoundRecord {
                 partition: window.partition,
-                offset: record.offset.cast_unsigned(),
-                timestamp_ms: record.timestamp,
+                offset,
+                timestamp_ms,
                 key: share(record.key),
                 value: share(record.value),
                 headers: headers.collect(),
@@ -202,7 +213,7 @@ impl<'a> Reader<'a> {
                 window.displaced += 1;
             }
         }
-        evaluation.map_or(0, |it| it.steps)
+        steps + evaluation.steps
     }
 }
 

@@ -30,10 +30,12 @@ pub struct Browse {
     pub partition: Option<u32>,
     /// The start and direction.
     pub origin: Origin,
-    /// The key that records must have.
+    /// The key that records must have, as stored or decoded.
     pub key: Option<Bytes>,
     /// The filter that records must match. A record on which it fails does not match.
     pub filter: Option<FilterText>,
+    /// The text that records must contain in their key, value or a header, in any case.
+    pub search: Option<String>,
     /// Whether to include the records of open and aborted transactions.
     pub is_uncommitted: bool,
     /// [`BrowsePage::next`] of the previous part; empty for the first.

@@ -65,9 +65,9 @@ impl Step<'_> {
     }
 
     pub(super) async fn live(mut self, ranges: &mut [Range]) -> Result<BrowsePage, Error> {
-        let Browse { key, filter, max, .. } = self.browse;
+        let Browse { key, filter, search, max, .. } = self.browse;
         let active = ranges.iter().filter(|range| range.length() > 0).count().max(1) as u64;
-        let is_selective = key.is_some() || filter.is_some();
+        let is_selective = key.is_some() || filter.is_some() || search.is_some();
         let span = if is_selective { LIVE_OFFSETS_MAX / active } else { 2 * *max as u64 };
         let start = |range: &Range| range.to.saturating_sub(span).max(range.from);
         let mut windows = windows(ranges, start);

@@ -358,7 +358,7 @@ fn encode(mut matching: BatchBuilder) -> Result<Bytes, Error> {
     Ok(matching.finish(compression, None)?.into_bytes())
 }
 
-struct RecordHeaders<'r>(&'r RecordRef<'r>);
+pub(crate) struct RecordHeaders<'r>(pub(crate) &'r RecordRef<'r>);
 
 impl kontiki_filter::Headers for RecordHeaders<'_> {
     fn visit<'a>(&'a self, visitor: &mut dyn FnMut(&'a str, &'a [u8])) {

@@ -1,6 +1,7 @@
 //! A connected consumer, as the node that serves its connection knows it.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ pub struct Attachment {
     /// Held during a receive or an attach, so that an attach reports all received leases.
     pub(super) turn: tokio::sync::Mutex<()>,
     state: Mutex<AttachmentState>,
+    is_listed: AtomicBool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -70,8 +72,20 @@ impl Attachment {
     /// Creates a consumer of `queue`. An exclusive one excludes all others.
     #[must_use]
     pub fn new(queue: &str, id: &str, priority: i32, is_exclusive: bool) -> Arc<Self> {
-        let (turn, state) = Default::default();
-        Arc::new(Self { queue: queue.into(), id: id.into(), priority, is_exclusive, turn, state })
+        let (turn, state, is_listed) = Default::default();
+        let (queue, id) = (queue.into(), id.into());
+        Arc::new(Self { queue, id, priority, is_exclusive, turn, state, is_listed })
+    }
+
+    /// Returns the key by which the consumer's leases name it; 0 before its first request.
+    #[must_use]
+    pub fn key(&self) -> u64 {
+        self.state().key
+    }
+
+    /// Marks the consumer as listed among its queue's clients. Only the first call returns true.
+    pub fn mark_listed(&self) -> bool {
+        !self.is_listed.swap(true, Ordering::Relaxed)
     }
 
     /// Whether the consumer has a row, so that its detach also releases its messages.

@@ -25,7 +25,8 @@ use crate::state::Queues;
 use crate::waiter::Identity;
 
 /// Returns the key of the polling consumer with this id. It is even, and not 0.
-fn polling_key(id: &str) -> u64 {
+#[must_use]
+pub fn polling_key(id: &str) -> u64 {
     (group_hash(id) & !1).max(2)
 }
 

@@ -10,7 +10,7 @@ use crate::exchanges::compiled::{declaration, routing_error, with_binding};
 ///
 /// # Errors
 /// Invalid pattern, weight, arguments or filter; the error gives the position in the text.
-pub(super) fn check(bind: &Bind, kind: &ExchangeKind) -> Result<(), Error> {
+pub fn check(bind: &Bind, kind: &ExchangeKind) -> Result<(), Error> {
     let source = CreateExchange::new(&bind.route.source, kind.clone()).into_exchange(0);
     let mut table = Table::new(0);
     table

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_filter::{Evaluation, Filter};
-use kontiki_shards::filters::{self, YieldBudget};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_filter::Evaluation;
+use kontiki_shards::Error;
+use kontiki_shards::filters::{ScanFilter, YieldBudget};
 use kontiki_state::filter::FilterText;
 use tokio::time::Instant;
 
@@ -55,7 +55,7 @@ pub(crate) struct Progress {
 pub(crate) struct Scanner<'a> {
     queues: &'a Arc<Queues>,
     request: &'a QueueScan,
-    filter: Option<Filter>,
+    filter: Option<ScanFilter>,
     turn: YieldBudget,
     steps: u64,
     bytes: usize,
@@ -66,11 +66,10 @@ impl<'a> Scanner<'a> {
     pub(crate) fn new(queues: &'a Arc<Queues>, request: &'a QueueScan) -> Result<Self, Error> {
         let compile = || {
             let language = request.filter_kind.unwrap_or(Language::Cel);
-            filters::compile(&FilterText { language, text: request.filter.clone() })
+            let filter = FilterText { language, text: request.filter.clone() };
+            ScanFilter::of_queue(&queues.node, &request.queue, &filter)
         };
-        let filter = (!request.filter.is_empty()).then(compile).transpose().map_err(|error| {
-            Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("filter: {error}"))
-        })?;
+        let filter = (!request.filter.is_empty()).then(compile).transpose()?;
         Ok(Self { queues, request, filter, turn: YieldBudget::default(), steps: 0, bytes: 0 })
     }
 
@@ -109,7 +108,7 @@ impl<'a> Scanner<'a> {
 
     /// Whether a message matches the filter; `None` if the filter fails to evaluate.
     async fn matches(&mut self, message: &Message) -> Option<bool> {
-        let Some(filter) = &self.filter else { return Some(true) };
+        let Some(filter) = &mut self.filter else { return Some(true) };
         let Evaluation { matches, steps } = evaluate_filter(filter, &self.request.queue, message);
         let matches = matches.ok();
         self.steps += steps;

@@ -65,10 +65,12 @@ impl PendingMessages {
         let messages_max = MESSAGES_MAX.min(options.records_max as usize);
         let batches = split(messages.iter().map(bytes_of), bytes_max, messages_max);
         let (mut messages, mut origins) = (messages.into_iter(), origins.into_iter());
-        for (count, bytes) in batches {
+        for (count, _) in batches {
             let origins: Vec<Origin> = origins.by_ref().take(count).collect();
             let subject = subject(&to, &origins);
-            let batch = messages.by_ref().take(count).collect();
+            let batch: Vec<NewMessage> = messages.by_ref().take(count).collect();
+            let parts = batch.iter().flat_map(|it| it.key.iter().chain([&it.body]));
+            let bytes = parts.fold(0, |bytes, part| bytes + part.len());
             let planned = encode_batch(service, subject.first, &to, batch);
             let planned = planned.map_err(|error| error.about(&subject))?;
             add(planned, subject, Summary::Messages { location: to.location, bytes, origins })?;

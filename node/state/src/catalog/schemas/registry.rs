@@ -122,6 +122,12 @@ impl Registry {
         found.map(|(.., id)| id.clone()).filter(|id| with_deleted || is_live(id)).collect()
     }
 
+    /// Returns the names that have versions or settings, including those of contexts and the
+    /// registry's empty one.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.subjects.keys()
+    }
+
     /// Returns a subject, even if it only has settings.
     pub fn subject(&self, name: &str) -> Option<&Subject> {
         self.subjects.get(name)

@@ -101,7 +101,7 @@ pub(super) fn check(request: &ViewRequest<'_>) -> Result<String, Error> {
 }
 
 fn parse_right(name: &str) -> Result<Right, Error> {
-    let expected = "read, write, create, alter, delete or describe";
+    let expected = "read, browse, write, create, alter, delete or describe";
     Right::named(name).ok_or_else(|| Error::invalid("right", quoted(name), expected))
 }
 

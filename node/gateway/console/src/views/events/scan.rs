@@ -1,6 +1,9 @@
 //! One step of a scan of events. The cursor is a position in a store, or a revision in a stream.
 
+use kontiki_broker::browse::{Meta, ScanFilter, YieldBudget};
 use kontiki_broker::events::request::{EventFilter, Page, Read, Source, TagItem, TextMatch};
+use kontiki_broker::events::store_name;
+use kontiki_broker::subscriptions::{FilterText, Language};
 use kontiki_broker::{Error, Session};
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +13,10 @@ use crate::request::{ViewRequest, json};
 
 /// The number of events in a step.
 const EVENTS_MAX: u32 = 50;
+/// The number of events that a step with a filter or search text reads.
+const EXAMINED_MAX: u32 = 1_000;
+/// A step ends after this many steps of filter evaluation, which take at most 100 ms.
+const COST_MAX: u64 = 2_500_000;
 /// The size of the previews of data and of metadata in a timeline.
 const TIMELINE_BYTES: usize = 8 << 10;
 
@@ -22,6 +29,9 @@ struct StoreParams {
     #[serde(rename = "type")]
     event_type: String,
     tag: String,
+    /// A CEL expression.
+    filter: Option<String>,
+    text: Option<String>,
     cursor: Option<u64>,
 }
 
@@ -66,7 +76,11 @@ struct Step {
 
 /// Returns a store's events that pass the filters, newest first.
 pub(super) async fn newest(request: &ViewRequest<'_>) -> Result<String, Error> {
-    let StoreParams { store, prefix, event_type, tag, cursor } = request.params()?;
+    let StoreParams { store, prefix, event_type, tag, filter, text, cursor } = request.params()?;
+    let filter = filter.map(|text| FilterText { language: Language::Cel, text });
+    let compile =
+        || request.session.scan_filter(store_name(&store), filter.as_ref(), text.as_deref());
+    let contents = (filter.is_some() || text.is_some()).then(compile).transpose()?;
     let given = |text: String| if text.is_empty() { Vec::new() } else { vec![text] };
     let source = if tag.is_empty() {
         Source::All
@@ -79,7 +93,7 @@ pub(super) async fn newest(request: &ViewRequest<'_>) -> Result<String, Error> {
         include_system: false,
     };
     let read = Read { source, filter, is_backward: true, start: cursor, ..Read::default() };
-    step(request.session, &store, read, PREVIEW_BYTES).await
+    step(request.session, &store, read, contents, PREVIEW_BYTES).await
 }
 
 /// Returns a stream's visible events.
@@ -87,12 +101,23 @@ pub(super) async fn timeline(request: &ViewRequest<'_>) -> Result<String, Error>
     let StreamParams { store, name, order, cursor } = request.params()?;
     let (source, is_backward) = (Source::Stream(name), order == Order::Newest);
     let read = Read { source, is_backward, start: cursor, ..Read::default() };
-    step(request.session, &store, read, TIMELINE_BYTES).await
+    step(request.session, &store, read, None, TIMELINE_BYTES).await
 }
 
-async fn step(session: &Session, store: &str, read: Read, limit: usize) -> Result<String, Error> {
+async fn step(
+    session: &Session,
+    store: &str,
+    read: Read,
+    filter: Option<ScanFilter>,
+    limit: usize,
+) -> Result<String, Error> {
     let (start, is_backward) = (read.start, read.is_backward);
-    let page = store::read(session, store, Read { limit: EVENTS_MAX, ..read }).await?;
+    let (store, count) =
+        (store_name(store), if filter.is_some() { EXAMINED_MAX } else { EVENTS_MAX });
+    let mut page = store::read(session, store, Read { limit: count, ..read }).await?;
+    if let Some(filter) = filter {
+        select(&mut page, store, filter).await;
+    }
     let (scanned, remaining) = progress(&page, start, is_backward);
     let (mut decoder, mut rows) = (Decoder::new(session, store), Vec::new());
     for event in page.events {
@@ -111,6 +136,33 @@ async fn step(session: &Session, store: &str, read: Read, limit: usize) -> Resul
         });
     }
     json(&Step { rows, scanned, remaining, next: page.next.map(|next| next.to_string()) })
+}
+
+/// Keeps the matching events of a store's page, and ends the page early at a limit.
+async fn select(page: &mut Page, store: &str, mut filter: ScanFilter) {
+    let (mut turn, mut cost) = (YieldBudget::default(), 0);
+    for event in std::mem::take(&mut page.events) {
+        if page.events.len() == EVENTS_MAX as usize || cost >= COST_MAX {
+            page.next = Some(event.position);
+            return;
+        }
+        let (content, offset) = (&event.content, event.position.saturating_sub(1));
+        let tags = content.tags.join(" ");
+        let headers = [
+            ("tags", tags.as_bytes()),
+            ("id", content.id.as_bytes()),
+            ("type", content.event_type.as_bytes()),
+            ("metadata", &content.metadata[..]),
+        ];
+        let meta = Meta { topic: store, offset, timestamp_ms: event.time_ms, ..Meta::default() };
+        let result =
+            filter.evaluate(&headers, Some(content.stream.as_bytes()), &content.data, meta);
+        if result.matches == Ok(true) {
+            page.events.push(event);
+        }
+        cost += result.steps;
+        turn.consume(result.steps).await;
+    }
 }
 
 /// Returns the number of cursors that a page has passed, and the number that are left.

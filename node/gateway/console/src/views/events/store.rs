@@ -1,9 +1,8 @@
 //! Lists event stores, and reads from them.
 
-use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::events::request::{Page, Read};
 use kontiki_broker::events::{DEFAULT_STORE, store_name};
-use kontiki_broker::{Error, Session};
+use kontiki_broker::{Error, Operation, Session};
 use serde_json::json;
 
 use crate::request::{ViewRequest, json};
@@ -30,5 +29,5 @@ pub(super) async fn read(session: &Session, store: &str, read: Read) -> Result<P
 }
 
 fn may_read(session: &Session, store: &str) -> bool {
-    session.client().allowed(Right::Read, Kind::Topic, store)
+    session.can(Operation::ReadEvents, store)
 }

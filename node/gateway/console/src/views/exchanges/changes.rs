@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
-use kontiki_broker::Error;
+use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::exchanges::{
     Argument, BindingQuery, BindingSpec, CreateExchange, ExchangeKind, FilterText, Labels,
     Language, PatternSyntax, Publication, Publish,
 };
 use kontiki_broker::queues::NewMessage;
+use kontiki_broker::{Error, Session};
 use serde::Deserialize;
 use serde_json::json;
 
 use super::path::pairs;
 use super::rows::Target;
-use crate::content::{NewContent, Parts};
+use crate::encoding::{Encoding, NewContent, Parts};
 use crate::request::ViewRequest;
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -159,12 +160,53 @@ struct NewPublication {
     message: NewContent,
 }
 
-pub(super) async fn publish(request: &ViewRequest<'_>) -> Result<String, Error> {
-    let NewPublication { name, routing_key, message } = request.input()?;
-    let Parts { key, value, headers } = message.into_parts()?;
+fn publication(routing_key: &str, Parts { key, value, headers }: Parts) -> Publication {
     let message =
         NewMessage { key, body: value.unwrap_or_default(), headers, ..NewMessage::default() };
-    let messages = vec![Publication { routing_key, message, ..Publication::default() }];
+    Publication { routing_key: routing_key.to_owned(), message, ..Publication::default() }
+}
+
+/// Encodes a message with the schema of the destinations that its typed form is routed to.
+async fn encode(
+    session: &Session,
+    exchange: &str,
+    routing_key: &str,
+    message: NewContent,
+) -> Result<Parts, Error> {
+    let typed = message.clone().into_parts()?;
+    if message.encoding == Encoding::None
+        || !session.client().allowed(Right::Describe, Kind::Exchange, exchange)
+    {
+        return message.encode(session, &[]).await;
+    }
+    let preview =
+        |parts| Box::pin(session.preview_route(exchange, publication(routing_key, parts)));
+    let (path, mut destinations) = (preview(typed.clone()).await?, Vec::new());
+    for step in &path.steps {
+        if let Target::Queue(name) | Target::Topic(name) = step.to.clone().into() {
+            destinations.push(name);
+        }
+    }
+    let encoded = message.encode(session, &destinations).await?;
+    if encoded == typed {
+        return Ok(encoded);
+    }
+    let actual = preview(encoded.clone()).await?;
+    let problem = if actual.has_hidden || actual.is_truncated || path.has_hidden {
+        "partly unknown"
+    } else if actual.steps != path.steps {
+        "changed by the filter of a binding"
+    } else {
+        return Ok(encoded);
+    };
+    let expected = "that of the typed one: send to one destination, or choose the encoding None";
+    Err(Error::invalid("the route of the encoded message", problem, expected))
+}
+
+pub(super) async fn publish(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let NewPublication { name, routing_key, message } = request.input()?;
+    let parts = Box::pin(encode(request.session, &name, &routing_key, message)).await?;
+    let messages = vec![publication(&routing_key, parts)];
     let publish = Publish { exchange: name.clone(), messages, timeout: PUBLISH_TIMEOUT };
     let mut results = Box::pin(request.session.publish(publish)).await?;
     let copies = results.pop().transpose()?.unwrap_or_default().copies;

@@ -1,9 +1,9 @@
 //! One exchange, with the exchanges and bindings around it.
 
-use kontiki_broker::Error;
-use kontiki_broker::access::{Kind, Right};
+use kontiki_broker::access::Kind;
 use kontiki_broker::exchanges::{Argument, BindingTarget, Exchange, PatternSyntax};
 use kontiki_broker::topology::Edge;
+use kontiki_broker::{Error, Operation};
 use serde::{Deserialize, Serialize};
 
 use super::rows::{ExchangeRow, Target};
@@ -53,32 +53,29 @@ struct BindingRow {
 pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Params { name, search } = request.params()?;
     let graph = request.session.exchange_graph(&name, search.trim()).await?;
-    let may = |right| request.session.client().allowed(right, Kind::Exchange, &name);
-    let may_write = |kind| request.session.client().is_granted_any(Right::Write, kind);
-    let has_destination = [Kind::Queue, Kind::Topic, Kind::Exchange].into_iter().any(may_write);
+    let may = |operation| request.session.can(operation, &name);
     json(&GraphView {
         exchanges: graph.exchanges.values().map(ExchangeRow::of).collect(),
         bindings: graph.edges.into_iter().map(|edge| row(request, edge)).collect(),
         has_more_sources: graph.has_more_sources,
         is_search_incomplete: graph.is_search_incomplete,
         can: Permissions {
-            bind: may(Right::Read) && has_destination,
-            publish: may(Right::Write),
-            delete: may(Right::Delete) && Exchange::built_in(&name).is_none(),
+            bind: may(Operation::Bind),
+            publish: may(Operation::Publish),
+            delete: may(Operation::DeleteExchange) && Exchange::built_in(&name).is_none(),
         },
     })
 }
 
 fn row(request: &ViewRequest<'_>, edge: Edge) -> BindingRow {
     let Edge { binding, to, is_suspended } = edge;
-    let (route, client) = (&binding.route, request.session.client());
+    let route = &binding.route;
     let (kind, name) = match &to {
         BindingTarget::Queue(name) => (Kind::Queue, name),
         BindingTarget::Topic(name) => (Kind::Topic, name),
         BindingTarget::Exchange(name) => (Kind::Exchange, name),
     };
-    let can_unbind = client.allowed(Right::Read, Kind::Exchange, &route.source)
-        && client.allowed(Right::Write, kind, name);
+    let can_unbind = request.session.can_unbind(&route.source, kind, name);
     let arguments: Vec<String> = route.arguments.iter().map(argument).collect();
     BindingRow {
         id: binding.id.0.to_string(),

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_broker::access::{Kind, Right};
+use kontiki_broker::access::Kind;
 use kontiki_broker::groups::coordinator::{GroupState, MemberDescription};
 use kontiki_broker::groups::offsets::{Lag, Position};
-use kontiki_broker::{Error, Routing, Session};
+use kontiki_broker::{Error, Operation, Routing, Session};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::list::{Column, ListPage, ListQuery};
 use crate::request::{ViewRequest, json};
+use crate::views::attention::{self, Problem};
 use crate::views::{seconds, sort_key};
 
 /// Timeouts for the coordinator and for the partitions' leaders. Together they are shorter than
@@ -34,6 +35,7 @@ struct Params {
 #[derive(Serialize)]
 struct Group {
     state: &'static str,
+    problems: Vec<Problem>,
     assignor: String,
     member_count: usize,
     members: Vec<Member>,
@@ -91,7 +93,12 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let late = || Error::leader_timeout(&format!("group {name:?}"));
     let (description, committed) =
         timeout(COORDINATOR_TIMEOUT, Box::pin(coordinator)).await.map_err(|_| late())??;
-    let (lags, is_truncated) = match timeout(LAG_TIMEOUT, Box::pin(lags(session, &name))).await {
+    let activity = session.activity().await?;
+    let (lags, problems) = tokio::join!(
+        timeout(LAG_TIMEOUT, Box::pin(lags(session, &name))),
+        attention::problems(session, &activity, Kind::Group, &name),
+    );
+    let (lags, is_truncated) = match lags {
         Ok(found) => found?,
         // A partition has no leader. The committed offsets are still known.
         Err(_) => {
@@ -113,13 +120,14 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let rows: Vec<Partition> =
         lags.into_iter().map(|lag| partition(lag, &owners, now_ms)).collect();
     let lag: Option<u64> = rows.iter().map(|row| row.lag).sum();
-    let allowed = |right| session.client().allowed(right, Kind::Group, &name);
+    let can = |operation| session.can(operation, &name);
     json(&Group {
         state: match description.state {
             GroupState::Empty => "empty",
             GroupState::Joining | GroupState::Syncing | GroupState::Reconciling => "rebalancing",
             GroupState::Stable => "stable",
         },
+        problems,
         assignor: shorten(&description.protocol),
         member_count: description.members.len(),
         members,
@@ -127,12 +135,12 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         oldest_s: rows.iter().filter_map(|row| row.oldest_s).max(),
         partitions: query.select(rows.iter(), |row| &row.topic, &COLUMNS, Partition::clone)?,
         is_truncated,
-        can: Can { reset: allowed(Right::Alter), delete: allowed(Right::Delete) },
+        can: Can { reset: can(Operation::ResetOffsets), delete: can(Operation::DeleteGroup) },
     })
 }
 
 /// Returns the lag by partition, and whether more partitions follow.
-async fn lags(session: &Session, group: &str) -> Result<(Vec<Lag>, bool), Error> {
+pub(super) async fn lags(session: &Session, group: &str) -> Result<(Vec<Lag>, bool), Error> {
     let mut all: Vec<Lag> = Vec::new();
     loop {
         let after = all.last().map(|last| (last.position.topic.clone(), last.position.partition));

@@ -6,14 +6,10 @@ use serde::Serialize;
 
 use crate::list::{Column, ListPage, ListQuery};
 use crate::request::ViewRequest;
-use crate::views::{Badge, sort_key};
+use crate::views::{Badge, attention, sort_key};
 
 /// Maximum number of topics that a row names.
 const TOPICS_MAX: usize = 3;
-/// Running consumers always have some lag, because they commit periodically. Their group is behind
-/// if its lag reaches this many records, and the records that its topics receive in this time.
-const BEHIND_RECORDS_MIN: u64 = 100;
-const BEHIND_S_MIN: f64 = 30.0;
 
 #[derive(Debug, Serialize)]
 pub(in crate::views) struct Row {
@@ -51,24 +47,13 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
 
 /// Builds a group's row, for the list and the overview.
 pub(in crate::views) fn row(group: &GroupActivity) -> Row {
-    let text = if group.members == 0 { "no consumer" } else { "behind" };
     Row {
         name: group.group.clone(),
-        notes: is_behind(group).then(|| Badge::new("warning", text)).into_iter().collect(),
+        notes: attention::badges(group.symptom()),
         state: group.state(),
         members: group.members,
         lag: group.lag,
         topics: group.topics.iter().take(TOPICS_MAX).map(|one| one.topic.clone()).collect(),
         more_topics: group.topics.len().saturating_sub(TOPICS_MAX),
     }
-}
-
-/// Whether a group has lag and no members, or more lag than running consumers normally have.
-pub(in crate::views) fn is_behind(group: &GroupActivity) -> bool {
-    let lag = group.lag.unwrap_or(0);
-    if group.members == 0 {
-        return lag > 0;
-    }
-    let rate: f64 = group.topics.iter().map(|topic| topic.records_in).sum();
-    lag >= BEHIND_RECORDS_MIN && lag as f64 >= rate * BEHIND_S_MIN
 }

@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::groups::offsets::Offset;
 use kontiki_broker::metadata::TopicSelector;
 use kontiki_broker::offsets::{FoundOffset, OffsetSpec, Query};
 use kontiki_broker::options::bounds;
-use kontiki_broker::{Code, Error, Kind, Routing, Session};
+use kontiki_broker::{Error, Routing, Session};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::timeout;
@@ -24,7 +23,7 @@ const PREVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 #[serde(deny_unknown_fields)]
 struct Preview {
     name: String,
-    /// Without a topic, all partitions with a committed offset are reset.
+    /// Without a topic, all partitions that count toward the lag are reset.
     topic: Option<String>,
     partition: Option<u32>,
     to: Target,
@@ -78,7 +77,7 @@ type Selected = (String, u32, Option<u64>);
 
 pub(super) async fn preview(request: &ViewRequest<'_>) -> Result<String, Error> {
     let (input, session): (Preview, _) = (request.input()?, request.session);
-    session.authorize("reset_offsets", Right::Alter, ResourceKind::Group, &input.name)?;
+    session.authorize_reset(&input.name)?;
     let late = |_| Error::leader_timeout(&format!("group {:?} or its partitions", input.name));
     let planned = timeout(PREVIEW_TIMEOUT, Box::pin(plan(session, &input))).await;
     json(&json!({ "changes": planned.map_err(late)?? }))
@@ -143,8 +142,15 @@ async fn select(session: &Session, input: &Preview) -> Result<Vec<Selected>, Err
         if let Some(partition) = input.partition {
             return Err(Error::invalid("partition", partition, "a topic as well"));
         }
-        let all = committed.into_iter();
-        return Ok(all.map(|((topic, number), offset)| (topic, number, Some(offset))).collect());
+        let (lags, is_truncated) = super::detail::lags(session, &input.name).await?;
+        if is_truncated {
+            let expected = format!("1 to {PARTITIONS_MAX}: choose a topic");
+            return Err(Error::invalid("the number of partitions", "too high", &expected));
+        }
+        let all = lags.into_iter().map(|lag| lag.position);
+        return Ok(all
+            .map(|it| (it.topic, it.partition, it.committed.map(|at| at.offset)))
+            .collect());
     };
     let found = session.metadata(TopicSelector::ByName(vec![topic.clone()]))?.topics.pop();
     let (_, partitions) = found.ok_or_else(|| Error::unknown_topic(topic))?.outcome?;
@@ -200,17 +206,7 @@ pub(super) async fn apply(request: &ViewRequest<'_>) -> Result<String, Error> {
         let (offset, metadata) = (parse_offset(&offset)?, String::new());
         parsed.push(Offset { topic, partition, offset, leader_epoch: None, metadata });
     }
-    let results = match Box::pin(request.session.reset_offsets(&name, parsed)).await {
-        // The coordinator treats a reset as a commit by a client that is not a member.
-        Err(error) if error.code == Code::GROUP_UNKNOWN_MEMBER => {
-            let detail = format!(
-                "group {name:?} has active members, which would overwrite the new offsets: stop \
-                 its consumers, then try again"
-            );
-            return Err(Error::new(Kind::Conflict, Code::GROUP_NOT_EMPTY, detail));
-        }
-        other => other?,
-    };
+    let results = Box::pin(request.session.reset_offsets(&name, parsed)).await?;
     let reset = results.iter().filter(|result| result.is_ok()).count();
     match results.into_iter().find_map(Result::err) {
         Some(error) => Err(error.about(format!("{reset} of {count} offsets were reset"))),

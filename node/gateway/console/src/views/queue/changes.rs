@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::QueueName;
-use crate::content::{NewContent, Parts};
+use crate::encoding::{NewContent, Parts};
 use crate::request::{ViewRequest, json as to_json};
 
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,7 +59,8 @@ struct SendInput {
 
 pub(super) async fn send(request: &ViewRequest<'_>) -> Result<String, Error> {
     let SendInput { name, content, delay_ms, priority, group } = request.input()?;
-    let Parts { key, value, headers } = content.into_parts()?;
+    let Parts { key, value, headers } =
+        content.encode(request.session, std::slice::from_ref(&name)).await?;
     let body = value.unwrap_or_default();
     let message =
         NewMessage { key, body, headers, delay_ms, priority, group, ..NewMessage::default() };

@@ -2,21 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_broker::access::{Kind, Right};
-use kontiki_broker::activity::VisibleActivity;
+use kontiki_broker::access::Kind;
 use kontiki_broker::exchanges::{BindingQuery, BindingTarget};
-use kontiki_broker::queues::{BreakerState, Description, QueueInfo, QueueSettings};
+use kontiki_broker::queues::{Description, QueueSettings};
 use kontiki_broker::topics::{queue_settings, settings as topic_settings};
-use kontiki_broker::{Error, FeatureLevel, Kind as ErrorKind, Session};
+use kontiki_broker::{Error, FeatureLevel, Operation};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{QueueName, redrives, with_timeout};
 use crate::request::{ViewRequest, json as to_json};
-use crate::views::{Badge, Rates, seconds};
+use crate::views::attention::{self, Problem};
+use crate::views::{Rates, seconds};
 
 /// The number of source queues, and of bindings, that the page lists.
 const LINKS_MAX: u32 = 50;
+/// The number of consumers that the page lists.
+const CONSUMERS_MAX: usize = 100;
 /// The number of queues that are read from the catalog at a time.
 const CATALOG_PAGE: u32 = 1_000;
 
@@ -39,22 +41,18 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let activity = activity?;
     let own = activity.queues().find(|queue| queue.queue == name);
     let is_dead_letter = own.is_some_and(|queue| queue.is_dead_letter);
-    let mut problems = Vec::new();
+    let mut problems = attention::problems(session, &activity, Kind::Queue, &name).await;
     let settings = match &description {
-        Ok(description) => {
-            problems.extend(delivery_problem(description, &info.settings, is_dead_letter));
-            problems.extend(transfer_problem(session, &activity, description, &info));
-            description.settings.clone()
-        }
+        Ok(description) => description.settings.clone(),
         Err(error) => {
             let text = format!("The figures are unknown: {}", error.detail);
-            problems.push(Badge::new("critical", text));
+            problems.push(Problem { level: "critical", text, ..Problem::default() });
             let mut settings = queue_settings::show(&info.settings);
             session.redact_queue_settings(&name, &mut settings);
             settings
         }
     };
-    let can = |right| session.client().allowed(right, Kind::Queue, &name);
+    let can = |operation| session.can(operation, &name);
     let shows_contents = request.read_refusal.is_none();
     to_json(&json!({
         "name": name,
@@ -62,13 +60,17 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         "problems": problems,
         "stats": description.ok().map(|description| stats(&description, session.time_ms())),
         "flow": own.and_then(|queue| queue.flow).map(Rates::from),
+        "length_max": u64::try_from(info.settings.length_max).ok(),
+        "bytes_max": u64::try_from(info.settings.bytes_max).ok(),
         "settings": mark_defaults(settings)?,
         "redrives": tasks.ok().map(|tasks| redrives::rows(tasks, shows_contents)),
         "can": {
-            "read": can(Right::Read),
-            "write": can(Right::Write),
-            "alter": can(Right::Alter),
-            "delete": can(Right::Delete),
+            "read": can(Operation::Receive),
+            "browse": can(Operation::Peek),
+            "redrive": can(Operation::Redrive),
+            "write": can(Operation::Send),
+            "alter": can(Operation::AlterQueue),
+            "delete": can(Operation::DeleteQueue),
         },
     }))
 }
@@ -81,6 +83,8 @@ fn stats(queue: &Description, now_ms: i64) -> Value {
         "scheduled": queue.scheduled,
         "moving": queue.moving,
         "bytes": queue.bytes,
+        "counted_messages": queue.counted_messages,
+        "counted_bytes": queue.counted_bytes,
         "oldest_s": queue.oldest_ms.map(|oldest_ms| seconds(oldest_ms, now_ms)),
         "consumers": queue.consumers,
         "active_consumer": queue.active_consumer,
@@ -107,65 +111,21 @@ fn mark_defaults(settings: BTreeMap<String, String>) -> Result<Vec<Setting>, Err
     Ok(settings.into_iter().map(mark).collect())
 }
 
-/// Explains why messages are not being delivered.
-fn delivery_problem(
-    queue: &Description,
-    settings: &QueueSettings,
-    is_dead_letter: bool,
-) -> Option<Badge> {
-    let text = match queue.breaker {
-        BreakerState::Open => "The circuit breaker has paused delivery: too many attempts failed.",
-        BreakerState::HalfOpen => "The circuit breaker is half-open: it allows a few deliveries.",
-        BreakerState::Off | BreakerState::Closed if queue.available == 0 => return None,
-        BreakerState::Off | BreakerState::Closed => {
-            if queue.leased >= u64::from(settings.in_flight_max) {
-                "Delivery waits for consumers to settle messages: `in_flight_max` are leased."
-            } else if queue.consumers == 0 && !is_dead_letter {
-                "No consumer is receiving the available messages."
-            } else {
-                return None;
-            }
-        }
-    };
-    Some(Badge::new("warning", text))
-}
-
-/// Explains why dead letters cannot reach their target.
-fn transfer_problem(
-    session: &Session,
-    activity: &VisibleActivity,
-    queue: &Description,
-    info: &QueueInfo,
-) -> Option<Badge> {
-    let moving = queue.moving;
-    let stats_of = |name: &str| activity.queues().find(|it| it.queue == name)?.stats;
-    let may_describe = |name: &&str| session.client().allowed(Right::Describe, Kind::Queue, name);
-    if let Some(target) = info.settings.dead_letter.as_deref().filter(may_describe) {
-        let length = stats_of(target).map(|it| it.available + it.leased + it.scheduled);
-        let cause = match session.queue_info(target) {
-            Err(error) if error.kind == ErrorKind::NotFound => {
-                Some("does not exist. Create it, or change `dead_letter`")
-            }
-            Ok(found) if moving > 0 => {
-                let limit = u64::try_from(found.settings.length_max).ok();
-                let is_full = length.zip(limit).is_some_and(|(length, limit)| length >= limit);
-                is_full.then_some("is full. Empty it, or raise its `length_max`")
-            }
-            Ok(_) | Err(_) => None,
-        };
-        if let Some(cause) = cause {
-            let text = format!(
-                "The dead-letter queue {target:?} {cause}. Dead letters that wait for it: {moving}."
-            );
-            return Some(Badge::new(if moving > 0 { "critical" } else { "warning" }, text));
-        }
-    }
-    let stuck = stats_of(&info.name).map_or(0, |stats| stats.stuck.min(moving));
-    let text = format!(
-        "Messages that cannot move to another queue: {stuck}. Their target is full, missing or \
-         unreachable, or the dead-letter exchange has no route."
-    );
-    (stuck > 0).then(|| Badge::new("warning", text))
+/// Returns a queue's consumers, starting with the one that has the oldest lease.
+pub(super) async fn consumers(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let (QueueName { name }, session) = (request.params()?, request.session);
+    let (all, now_ms) = (session.queue_consumers(&name).await?, session.time_ms());
+    let rows = all.iter().take(CONSUMERS_MAX).map(|it| {
+        json!({
+            "name": it.name,
+            "address": it.address,
+            "protocol": it.protocol,
+            "leased": it.leased,
+            "held_s": it.held_since_ms.map(|since_ms| seconds(since_ms, now_ms)),
+            "seen_s": (!it.is_attached).then(|| seconds(it.seen_ms, now_ms)),
+        })
+    });
+    to_json(&json!({ "rows": rows.collect::<Vec<_>>(), "total": all.len() }))
 }
 
 /// Returns the queues that dead-letter into a queue, and its bindings.

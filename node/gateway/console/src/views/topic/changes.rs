@@ -14,7 +14,7 @@ use kontiki_broker::{Error, Routing, Session};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::content::{NewContent, Parts};
+use crate::encoding::{NewContent, Parts};
 use crate::request::{ViewRequest, json};
 
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -77,7 +77,8 @@ pub(super) async fn send(request: &ViewRequest<'_>) -> Result<String, Error> {
         content: NewContent,
     }
     let Input { name, partition, content } = request.input()?;
-    let Parts { key, value, headers } = content.into_parts()?;
+    let Parts { key, value, headers } =
+        content.encode(request.session, std::slice::from_ref(&name)).await?;
     let count = partition_count(request.session, &name)?;
     let partition = partition.or_else(|| partition_for_key(key.as_deref()?, count)).unwrap_or(0);
     let records = vec![Record { key, value, headers, timestamp_ms: 0 }];

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use kontiki_broker::Error;
-use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::topics::{PartitionDescription, PartitionSize};
+use kontiki_broker::{Error, Operation};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::Instant;
@@ -39,12 +38,12 @@ fn offsets(size: PartitionSize) -> u64 {
 
 pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Named { name } = request.params()?;
-    let (session, client) = (request.session, request.session.client());
+    let session = request.session;
     let (partitions, activity) =
         tokio::join!(describe(request, &name), Box::pin(session.activity()));
     let (partitions, activity) = (partitions?, activity?);
     let mut settings = Vec::new();
-    if client.allowed_on_configs(Right::Describe, Kind::Topic, &name) {
+    if session.can(Operation::DescribeTopic, &name) {
         (settings, _) = Box::pin(session.topic_settings(&name)).await?;
     }
     let settings = settings
@@ -54,7 +53,7 @@ pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
         partitions.iter().map(|partition| partition.size.map(of)).sum()
     };
     let flow = activity.topics().find(|topic| topic.topic == name).and_then(|topic| topic.flow);
-    let may = |right| client.allowed(right, Kind::Topic, &name);
+    let may = |operation| session.can(operation, &name);
     json(&json!({
         "partitions": partitions.len(),
         "unavailable": partitions.iter().filter(|partition| partition.size.is_none()).count(),
@@ -64,11 +63,11 @@ pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
         "silent": activity.unresponsive(),
         "settings": settings.collect::<Vec<_>>(),
         "can": {
-            "read": may(Right::Read),
-            "write": may(Right::Write),
-            "add_partitions": may(Right::Alter),
-            "alter": client.allowed_on_configs(Right::Alter, Kind::Topic, &name),
-            "delete": may(Right::Delete),
+            "read": may(Operation::Fetch),
+            "write": may(Operation::Produce),
+            "add_partitions": may(Operation::AddPartitions),
+            "alter": may(Operation::AlterTopic),
+            "delete": may(Operation::DeleteTopic),
         },
     }))
 }

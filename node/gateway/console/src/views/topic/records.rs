@@ -28,6 +28,7 @@ struct ScanQuery {
     time_ms: Option<i64>,
     key: Option<String>,
     filter: Option<String>,
+    text: Option<String>,
     #[serde(default)]
     language: FilterLanguage,
     #[serde(default)]
@@ -77,6 +78,7 @@ impl ScanQuery {
             origin,
             key: self.key.map(Bytes::from),
             filter: self.filter.map(|text| FilterText { language, text }),
+            search: self.text,
             is_uncommitted: self.uncommitted,
             cursor: self.cursor,
             max: ROWS_MAX,

@@ -4,6 +4,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { toApiError } from '../api';
 import { useSession } from '../session';
+import { visibleName } from './content';
 import { ErrorText, Name } from './text';
 
 interface DialogProps {
@@ -126,7 +127,7 @@ function ActionForm(
         <button
           type="submit"
           class={isDestructive ? 'destructive' : 'primary'}
-          disabled={typeName !== undefined && typed !== typeName}
+          disabled={typeName !== undefined && ![typeName, visibleName(typeName)].includes(typed)}
           aria-busy={state.isBusy}
         >
           {confirm}

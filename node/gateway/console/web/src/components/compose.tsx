@@ -3,11 +3,14 @@
 import type { VNode } from 'preact';
 import { bytes } from '../format';
 import { Field, type Values } from './action';
+import { EncodingFields } from './encoding';
 
 /** The largest message that any topic or queue accepts. */
 const FILE_BYTES_MAX = 16 << 20;
 
 interface MessageFieldsProps {
+  /** The topic or queue whose schema applies. */
+  destination?: string;
   /** The label of the value. */
   label?: string;
   /** Whether the value may be null, as in a topic. */
@@ -15,12 +18,17 @@ interface MessageFieldsProps {
 }
 
 /** Fields named `value`, `file`, `key`, `headers` and `tombstone`, for the form of an `Action`. */
-export function MessageFields({ label = 'Body', allowsTombstone }: MessageFieldsProps): VNode {
+export function MessageFields({
+  destination,
+  label = 'Body',
+  allowsTombstone,
+}: MessageFieldsProps): VNode {
   return (
     <>
       <Field label={label}>
         <textarea name="value" rows={6} spellcheck={false} />
       </Field>
+      <EncodingFields destination={destination} />
       <Field label="File" hint={`Sent instead of text. At most ${bytes(FILE_BYTES_MAX)}.`}>
         <input name="file" type="file" />
       </Field>
@@ -61,13 +69,18 @@ function base64(file: File): Promise<string> {
   });
 }
 
-/** Returns the values of `MessageFields` as a `NewContent` of `content.rs`. */
+/** Returns the values of `MessageFields` as a `NewContent` of `encoding.rs`. */
 export async function newContent(values: Values, form: HTMLFormElement): Promise<object> {
   const file = form.querySelector<HTMLInputElement>('[name=file]')?.files?.[0];
   const sources = [values.value && 'text', file && 'a file', values.tombstone && 'a tombstone'];
   const given = sources.filter(Boolean);
   if (given.length > 1) throw new Error(`Send either ${given.join(' or ')}.`);
-  const common = { key: values.key || null, headers: parseHeaders(values.headers ?? '') };
+  const common = {
+    key: values.key || null,
+    headers: parseHeaders(values.headers ?? ''),
+    encoding: values.encoding ?? 'auto',
+    message_type: values.message_type || null,
+  };
   if (file) return { ...common, value_base64: await base64(file) };
   return { ...common, value: values.tombstone ? null : (values.value ?? '') };
 }

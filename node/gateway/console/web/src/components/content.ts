@@ -8,13 +8,18 @@ const HEX_BYTES_PER_LINE = 16;
 const HIDDEN = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu;
 const JSON_TOKEN = /"(?:[^"\\]|\\.?)*"?|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/gs;
 
+const codePoint = (character: string): string =>
+  `‹U+${character.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0')}›`;
+
 /** Replaces hidden characters with their code points. Tabs and line ends are kept. */
 export function visible(text: string): string {
-  return text.replaceAll('\r\n', '\n').replace(HIDDEN, (character) => {
-    const code = character.charCodeAt(0).toString(16).toUpperCase().padStart(4, '0');
-    return character === '\n' || character === '\t' ? character : `‹U+${code}›`;
-  });
+  return text
+    .replaceAll('\r\n', '\n')
+    .replace(HIDDEN, (it) => ('\n\t'.includes(it) ? it : codePoint(it)));
 }
+
+/** Also replaces tabs and line ends, which would look like spaces in a name. */
+export const visibleName = (name: string): string => name.replace(HIDDEN, codePoint);
 
 /** Indents JSON, or the beginning of it. Numbers are copied, because parsing would round them. */
 export function indentJson(json: string): string {

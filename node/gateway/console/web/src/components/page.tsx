@@ -3,8 +3,9 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { Loading } from '../api';
-import { href, useQuery } from '../router';
+import { currentPath, href, useQuery } from '../router';
 import { useSession } from '../session';
+import { visibleName } from './content';
 import { Badges, ErrorText, type Note } from './text';
 
 interface PageProps {
@@ -22,14 +23,14 @@ export function Page({ title, kind, notes = [], actions, children }: PageProps):
   const problem = health && !['good', 'notice'].includes(health.level) ? health.text : '';
   const warning = isStale ? 'Out of date' : problem;
   useEffect(() => {
-    document.title = [warning, title, 'Kontiki'].filter(Boolean).join(' - ');
+    document.title = [warning, visibleName(title), 'Kontiki'].filter(Boolean).join(' - ');
   }, [warning, title]);
   return (
     <>
       <div class="heading">
         <h1>
           {kind && <span class="kind">{kind} </span>}
-          <bdi>{title}</bdi>
+          <bdi>{visibleName(title)}</bdi>
         </h1>
         <Badges notes={notes} />
         {actions && <div class="actions">{actions}</div>}
@@ -98,7 +99,7 @@ export function Tabs({ tabs }: TabsProps): VNode {
         {ids.map((id) => (
           <a
             key={id}
-            href={href(location.pathname, { name, tab: id })}
+            href={href(currentPath(), { name, tab: id })}
             aria-current={id === current ? 'page' : undefined}
           >
             {tabs[id][0]}

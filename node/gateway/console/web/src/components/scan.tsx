@@ -6,6 +6,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { get, toApiError } from '../api';
 import { count } from '../format';
 import { href, type Params } from '../router';
+import { Field } from './action';
 import { ErrorText } from './text';
 
 /** A scan pauses after this many records, until the user continues it. */
@@ -116,5 +117,20 @@ export function ScanProgress<T>({ scan }: { scan: Scan<T> }): VNode {
         </button>
       </div>
     </>
+  );
+}
+
+/** The field `text` of a form that narrows a scan. */
+export function TextSearch({ text = '' }: { text?: string }): VNode {
+  return (
+    <Field label="Contains text">
+      <input
+        name="text"
+        size={16}
+        maxLength={200}
+        defaultValue={text}
+        title="Searches keys, values and headers, ignoring case"
+      />
+    </Field>
   );
 }

@@ -2,6 +2,7 @@
 
 import { type ComponentChildren, Fragment, type VNode } from 'preact';
 import { href } from '../router';
+import { visibleName } from './content';
 
 export interface Note {
   level: 'good' | 'notice' | 'warning' | 'critical' | 'plain';
@@ -22,7 +23,7 @@ export function Badges({ notes }: { notes: Note[] }): VNode {
 
 /** A name that a user chose. With `page`, it links to `PAGE?name=NAME`. */
 export function Name({ name, page }: { name: string; page?: string }): VNode {
-  const text = <bdi class="name">{name}</bdi>;
+  const text = <bdi class="name">{visibleName(name)}</bdi>;
   return page ? <a href={href(page, { name })}>{text}</a> : text;
 }
 

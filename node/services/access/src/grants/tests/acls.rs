@@ -13,7 +13,10 @@ fn granted(role: &str, all: &[Acl]) -> String {
     grants.add_acls(all);
     let mut found = Vec::new();
     for kind in Kind::ALL {
-        let allowed = Right::ALL.iter().filter(|right| grants.allow(**right, *kind, "x"));
+        let allowed = Right::ALL
+            .iter()
+            .filter(|right| **right != Right::Browse)
+            .filter(|right| grants.allow(**right, *kind, "x"));
         found.extend(allowed.map(|right| format!("{right}:{kind}")));
     }
     for kind in [Kind::Topic, Kind::Cluster, Kind::Access] {

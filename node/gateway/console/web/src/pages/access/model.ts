@@ -37,7 +37,7 @@ export interface Rule {
 
 export const ADMINISTRATOR = 'administrator';
 
-export const RIGHTS = ['read', 'write', 'create', 'alter', 'delete', 'describe'];
+export const RIGHTS = ['read', 'browse', 'write', 'create', 'alter', 'delete', 'describe'];
 
 /** The kinds whose single resource has no name. */
 export const UNNAMED_KINDS = ['cluster', 'access'];

@@ -5,7 +5,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { Field, valuesOf } from '../../components/action';
 import { Preview } from '../../components/message';
 import { Section } from '../../components/page';
-import { ScanProgress, useScan } from '../../components/scan';
+import { ScanProgress, TextSearch, useScan } from '../../components/scan';
 import { type Column, Table } from '../../components/table';
 import { Name } from '../../components/text';
 import { time } from '../../format';
@@ -33,13 +33,13 @@ function columns(store: string): Column<StoredEvent>[] {
 }
 
 export function NewestEvents({ store }: { store: string }): VNode {
-  const { prefix = '', type = '', tag = '' } = useQuery();
-  const params = { store, prefix, type, tag };
+  const { prefix = '', type = '', tag = '', text = '', filter = '' } = useQuery();
+  const params = { store, prefix, type, tag, text, filter };
   const scan = useScan<StoredEvent>('events', params);
-  const isFiltered = Boolean(prefix || type || tag);
+  const isFiltered = Boolean(prefix || type || tag || text || filter);
   const form = useRef<HTMLFormElement>(null);
   // Links and the browser's history also change the filters.
-  useEffect(() => form.current?.reset(), [prefix, type, tag]);
+  useEffect(() => form.current?.reset(), [prefix, type, tag, text, filter]);
   return (
     <Section title="Newest events">
       <form
@@ -53,13 +53,22 @@ export function NewestEvents({ store }: { store: string }): VNode {
         }}
       >
         <Field label="Stream starts with">
-          <input name="prefix" defaultValue={prefix} placeholder="order-" />
+          <input name="prefix" size={12} defaultValue={prefix} placeholder="order-" />
         </Field>
         <Field label="Type">
-          <input name="type" defaultValue={type} />
+          <input name="type" size={12} defaultValue={type} />
         </Field>
         <Field label="Tag">
-          <input name="tag" defaultValue={tag} />
+          <input name="tag" size={12} defaultValue={tag} />
+        </Field>
+        <TextSearch text={text} />
+        <Field label="Filter (CEL)">
+          <input
+            name="filter"
+            defaultValue={filter}
+            placeholder="body.total > 100"
+            spellcheck={false}
+          />
         </Field>
         <button type="submit">Filter</button>
         {isFiltered && <a href={href('/events', { store })}>Clear filters</a>}

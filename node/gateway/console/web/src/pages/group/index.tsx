@@ -6,6 +6,7 @@ import { post, useApi } from '../../api';
 import { Action } from '../../components/action';
 import { HistoryCharts } from '../../components/chart';
 import { Loaded, Page, Tabs } from '../../components/page';
+import { Problems } from '../../components/problems';
 import { Figures, Name, type Note } from '../../components/text';
 import { age, count, plural } from '../../format';
 import { navigate, useQuery } from '../../router';
@@ -41,8 +42,7 @@ function Actions({ name, group }: { name: string; group: Group }): VNode {
   );
 }
 
-function notes({ state, lag, member_count }: Group): Note[] {
-  if (member_count === 0 && lag) return [{ level: 'warning', text: 'no consumer' }];
+function notes({ state }: Group): Note[] {
   return [{ level: state === 'rebalancing' ? 'notice' : 'plain', text: state }];
 }
 
@@ -64,6 +64,7 @@ function Details({ name }: { name: string }): VNode {
       <Loaded state={state}>
         {(group) => (
           <>
+            <Problems problems={group.problems} />
             <Figures
               figures={[
                 ['Lag', count(group.lag)],

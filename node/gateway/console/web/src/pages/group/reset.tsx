@@ -58,7 +58,7 @@ function ScopeFields({ group }: { group: Group }): VNode {
   const topics = [...new Set(group.partitions.rows.map((row) => row.topic))];
   return (
     <div class="pair">
-      <Field label="Topic" hint="Empty: all partitions with a committed offset">
+      <Field label="Topic" hint="Empty: all topics that the group reads">
         <input name="topic" list="group-topics" autocomplete="off" />
       </Field>
       <Field label="Partition number" hint="Empty: all partitions of the topic">

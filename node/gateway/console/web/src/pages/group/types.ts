@@ -1,5 +1,6 @@
 // The response of `/api/group`.
 
+import type { Problem } from '../../components/problems';
 import type { ListPage } from '../../components/table';
 
 export interface Member {
@@ -23,6 +24,7 @@ export interface Partition {
 
 export interface Group {
   state: string;
+  problems: Problem[];
   assignor: string;
   member_count: number;
   members: Member[];

@@ -1,92 +1,67 @@
-// Queues, groups and subscriptions that need attention, each with a next step.
+// The broker's findings, each with a next step.
 
 import type { VNode } from 'preact';
 import { Section } from '../../components/page';
+import { Clients } from '../../components/problems';
 import { Name, Prose } from '../../components/text';
 import { count, plural } from '../../format';
 import { href } from '../../router';
 import { subscriptionHref } from '../subscriptions';
 
-interface Description {
-  title: string;
-  advice: string;
-  /** The unit of the objects' counts. */
-  noun: string;
-  link: (name: string) => string;
-  /** The list that shows further objects. */
-  list: string;
-}
-
-const QUEUE = { link: (name: string) => href('/queue', { name }), list: '/queues?sort=-available' };
-const GROUP = {
-  noun: 'unread record',
-  link: (name: string) => href('/group', { name, sort: '-lag' }),
-  list: '/groups?sort=-lag',
-};
-
-const KINDS = {
-  dead_letters: {
-    ...QUEUE,
-    title: 'Dead letters',
-    advice: 'Open a queue to see why they failed. Fix the cause, then redrive or delete them.',
+/** For each type of object: the unit of its count, its page, and the list of further objects. */
+const OBJECTS = {
+  queue: {
     noun: 'message',
+    link: (name: string) => href('/queue', { name }),
+    list: '/queues?sort=-available',
   },
-  stuck: {
-    ...QUEUE,
-    title: 'Stuck dead letters',
-    advice:
-      'They cannot leave these queues. Create the dead-letter queue or exchange, make room in ' +
-      'it, or correct the setting that names it.',
-    noun: 'message',
-    list: '/queues?sort=-moving',
-  },
-  no_consumer: {
-    ...QUEUE,
-    title: 'Queues without a consumer',
-    advice: 'Start a consumer, or purge the queue if its messages are obsolete.',
-    noun: 'waiting message',
-  },
-  breaker: {
-    ...QUEUE,
-    title: 'Open circuit breakers',
-    advice:
-      'Delivery is paused because too many attempts failed. Fix the consumers; it resumes when ' +
-      'a trial delivery succeeds.',
-    noun: 'waiting message',
-  },
-  group_stopped: {
-    ...GROUP,
-    title: 'Groups without a consumer',
-    advice: 'Start their consumers, or delete groups that are no longer used.',
-  },
-  group_behind: {
-    ...GROUP,
-    title: 'Groups that are behind',
-    advice: 'Open a group to see which partitions and members are slow.',
+  group: {
+    noun: 'unread record',
+    link: (name: string) => href('/group', { name, sort: '-lag' }),
+    list: '/groups?sort=-lag',
   },
   subscription: {
-    title: 'Subscriptions that are behind',
-    advice: 'Start or check their consumers, or remove one with `kontiki subscription delete`.',
     noun: 'unread record',
     link: subscriptionHref,
     list: '/subscriptions?sort=-behind',
   },
-} satisfies Record<string, Description>;
+  transaction: {
+    noun: '',
+    link: (id: string) => href('/transactions', { id, name: id }),
+    list: '/transactions',
+  },
+};
+
+/** The kinds whose text says no more than their title and count. */
+const SELF_EXPLANATORY = ['no_consumer', 'dead_letters', 'group_stopped'];
 
 export interface Finding {
-  kind: keyof typeof KINDS;
-  objects: { name: string; count: number }[];
+  kind: string;
+  /** A node of an earlier release, behind the same load balancer, omits the optional fields. */
+  object?: keyof typeof OBJECTS;
+  title?: string;
+  advice?: string;
+  objects: { name: string; count: number; text?: string; clients?: string[] }[];
   more: number;
+}
+
+function typeOf({ kind, object }: Finding): keyof typeof OBJECTS {
+  if (object) return object;
+  if (kind === 'subscription') return kind;
+  return kind.startsWith('group') ? 'group' : 'queue';
 }
 
 /** Returns the names that the findings link to on the page `path`. */
 export function linkedNames(findings: Finding[], path: string): Set<string> {
-  const matching = findings.filter(({ kind }) => KINDS[kind].link('').split('?')[0] === path);
+  const matching = findings.filter((it) => OBJECTS[typeOf(it)].link('').split('?')[0] === path);
   return new Set(matching.flatMap(({ objects }) => objects.map(({ name }) => name)));
 }
 
-function Card({ finding: { kind, objects, more } }: { finding: Finding }): VNode {
-  const { title, advice, noun, link, list } = KINDS[kind];
+function Card({ finding }: { finding: Finding }): VNode {
+  const { kind, title = kind.replace('_', ' '), advice = '', objects, more } = finding;
+  const { link, ...defaults } = OBJECTS[typeOf(finding)];
+  const noun = kind === 'no_consumer' ? 'waiting message' : defaults.noun;
+  const list = kind === 'stuck' ? '/queues?sort=-moving' : defaults.list;
   return (
     <li class="warning">
       <h3>{title}</h3>
@@ -96,7 +71,13 @@ function Card({ finding: { kind, objects, more } }: { finding: Finding }): VNode
             <a href={link(object.name)}>
               <Name name={object.name} />
             </a>{' '}
-            <span>{plural(object.count, noun)}</span>
+            {noun && object.count > 0 && <span>{plural(object.count, noun)}</span>}
+            {(!SELF_EXPLANATORY.includes(kind) || !!object.clients?.length) && (
+              <p>
+                <Prose text={object.text ?? ''} />
+                <Clients clients={object.clients ?? []} />
+              </p>
+            )}
           </li>
         ))}
         {more > 0 && (

@@ -33,7 +33,7 @@ function Send({ queue, onChange }: Props): VNode {
   };
   return (
     <Action label="Send message" confirm="Send" isAllowed={queue.can.write} onSubmit={send}>
-      <MessageFields />
+      <MessageFields destination={queue.name} />
       <Field label="Delay in seconds">
         <input name="delay" type="number" min={0} max={1e9} step="any" />
       </Field>
@@ -111,7 +111,7 @@ export function QueueActions(props: Props): VNode {
 
 export function Settings({ queue: { name, settings, can } }: { queue: Queue }): VNode {
   const save = async (values: Values): Promise<undefined> => {
-    await post('queue/alter', { name, ...settingChanges(values, settings) });
+    await post('queue/alter', { name, ...settingChanges(values) });
   };
   const edit = (
     <Action label="Edit settings" confirm="Save" isAllowed={can.alter} onSubmit={save}>
@@ -119,7 +119,7 @@ export function Settings({ queue: { name, settings, can } }: { queue: Queue }): 
         Limits apply to stored messages at once: a lower retention_ms or time_to_live_ms can remove
         them.
       </p>
-      <SettingsFields settings={settings} />
+      <SettingsFields kind="queue" settings={settings} />
     </Action>
   );
   return (

@@ -59,7 +59,7 @@ export function Bulk({ queue, selection, scope, onChange, children }: BulkProps)
   return (
     <>
       <div class="toolbar">
-        {button('Redrive', queue.can.write ? conflict : 'permission required')}
+        {button('Redrive', queue.can.redrive ? conflict : 'permission required')}
         {button('Delete', queue.can.delete ? undefined : 'permission required')}
         {children}
       </div>

@@ -3,6 +3,7 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { Field, valuesOf } from '../../components/action';
+import { TextSearch } from '../../components/scan';
 import { time } from '../../format';
 import { hrefWith, navigate, useQuery } from '../../router';
 
@@ -17,11 +18,12 @@ export interface Criteria {
 const integer = (text?: string): string | undefined => text?.match(/^\d+$/)?.[0];
 
 export function useCriteria(): Criteria {
-  const { filter, key, from: offset, since } = useQuery();
+  const { filter, text, key, from: offset, since } = useQuery();
   const [from, since_ms] = [integer(offset), integer(since)];
   const conditions = [
     // A comment would hide the conditions after it.
     filter?.includes('//') ? `${filter}\n` : filter,
+    text && `search(${JSON.stringify(text)})`,
     key && `key == ${JSON.stringify(key)}`,
     from && `meta.offset >= ${from}`,
     since_ms && `meta.timestamp_ms >= ${since_ms}`,
@@ -36,10 +38,10 @@ function apply(form: HTMLFormElement): void {
 }
 
 export function CriteriaForm(): VNode {
-  const { filter, key, from, since } = useQuery();
+  const { filter, text, key, from, since } = useQuery();
   const form = useRef<HTMLFormElement>(null);
   // A link or the Back button replaces what was typed.
-  useEffect(() => form.current?.reset(), [filter, key, from, since]);
+  useEffect(() => form.current?.reset(), [filter, text, key, from, since]);
   return (
     <form
       ref={form}
@@ -59,6 +61,7 @@ export function CriteriaForm(): VNode {
           spellcheck={false}
         />
       </Field>
+      <TextSearch text={text} />
       <Field label="Key">
         <input name="key" size={12} defaultValue={key ?? ''} />
       </Field>
@@ -75,8 +78,10 @@ export function CriteriaForm(): VNode {
         />
       </Field>
       <button type="submit">Apply</button>
-      {(filter || key || from || since) && (
-        <a href={hrefWith({ filter: null, key: null, from: null, since: null })}>Clear</a>
+      {(filter || text || key || from || since) && (
+        <a href={hrefWith({ filter: null, text: null, key: null, from: null, since: null })}>
+          Clear
+        </a>
       )}
     </form>
   );

@@ -4,7 +4,8 @@ import { Fragment, type VNode } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { useApi } from '../../api';
 import { Contents, Loaded, Page, Tabs } from '../../components/page';
-import { Figures, type Note, Prose } from '../../components/text';
+import { Problems } from '../../components/problems';
+import { Figures } from '../../components/text';
 import { age, bytes, count, rate } from '../../format';
 import { useQuery } from '../../router';
 import { useSession } from '../../session';
@@ -15,12 +16,19 @@ import { Overview } from './overview';
 import { ActiveRedrive } from './redrives';
 import './queue.css';
 
-const PROBLEM_CLASSES: Partial<Record<Note['level'], string>> = {
-  critical: 'error',
-  warning: 'caution',
-};
+/** Returns the usage of each limit that the queue has, counted as the limit counts it. */
+function limits({ stats, length_max = null, bytes_max = null }: Queue): [string, string][] {
+  const all: [string, string][] = [];
+  if (length_max !== null) {
+    all.push([`Length, of ${count(length_max)}`, count(stats?.counted_messages)]);
+  }
+  if (bytes_max === null) all.push(['Stored', bytes(stats?.bytes)]);
+  else all.push([`Size, of ${bytes(bytes_max)}`, bytes(stats?.counted_bytes)]);
+  return all;
+}
 
-function QueueFigures({ queue: { stats, flow } }: { queue: Queue }): VNode {
+function QueueFigures({ queue }: { queue: Queue }): VNode {
+  const { stats, flow } = queue;
   return (
     <Figures
       figures={[
@@ -31,7 +39,7 @@ function QueueFigures({ queue: { stats, flow } }: { queue: Queue }): VNode {
         ['Consumers', count(stats?.consumers)],
         ['In/s', rate(flow?.records_in)],
         ['Out/s', rate(flow?.records_out)],
-        ['Stored', bytes(stats?.bytes)],
+        ...limits(queue),
       ]}
     />
   );
@@ -43,18 +51,18 @@ function QueueTabs({ queue, revision }: { queue: Queue; revision: number }): VNo
   const { session } = useSession();
   const { is_dead_letter, stats, can } = queue;
   // Decided once, so that the page does not switch tabs when the last dead letter is gone.
-  const [hasDeadLetters] = useState(is_dead_letter && can.read && !!stats && length(stats) > 0);
+  const [hasDeadLetters] = useState(is_dead_letter && can.browse && !!stats && length(stats) > 0);
   const overview: Tab = ['Overview', () => <Overview queue={queue} />];
   const settings: Tab = ['Settings', () => <Settings queue={queue} />];
   const messages: Tab = [
     is_dead_letter ? 'Dead letters' : 'Messages',
     () =>
-      can.read ? (
+      can.browse ? (
         <Contents>
           <Messages queue={queue} revision={revision} />
         </Contents>
       ) : (
-        <p class="empty">Viewing messages requires permission to read this queue.</p>
+        <p class="empty">Viewing messages requires permission to read or browse this queue.</p>
       ),
   ];
   return hasDeadLetters && !session?.read_refusal ? (
@@ -82,13 +90,7 @@ export function QueuePage(): VNode {
       <Loaded state={state}>
         {(queue) => (
           <Fragment key={created.current}>
-            <div>
-              {queue.problems.map(({ level, text }) => (
-                <p key={text} class={PROBLEM_CLASSES[level] ?? 'card'}>
-                  <Prose text={text} />
-                </p>
-              ))}
-            </div>
+            <Problems problems={queue.problems} />
             <QueueFigures queue={queue} />
             <ActiveRedrive queue={queue} />
             <QueueTabs queue={queue} revision={revision} />

@@ -1,8 +1,8 @@
 // The responses of the routes in `views/queue`.
 
 import type { Content } from '../../components/message';
+import type { Problem } from '../../components/problems';
 import type { Setting } from '../../components/settings';
-import type { Note } from '../../components/text';
 
 export interface Stats {
   available: number;
@@ -10,6 +10,9 @@ export interface Stats {
   scheduled: number;
   moving: number;
   bytes: number;
+  /** The figures that `length_max` and `bytes_max` limit. */
+  counted_messages: number | null;
+  counted_bytes: number | null;
   oldest_s: number | null;
   consumers: number;
   active_consumer: string | null;
@@ -44,14 +47,16 @@ export interface Redrive {
 export interface Queue {
   name: string;
   is_dead_letter: boolean;
-  problems: Note[];
+  problems: Problem[];
   /** Null if the queue's leader did not respond, like `redrives`. */
   stats: Stats | null;
   flow: { records_in: number; records_out: number } | null;
+  length_max: number | null;
+  bytes_max: number | null;
   settings: Setting[];
   /** Newest first. */
   redrives: Redrive[] | null;
-  can: Record<'read' | 'write' | 'alter' | 'delete', boolean>;
+  can: Record<'read' | 'browse' | 'redrive' | 'write' | 'alter' | 'delete', boolean>;
 }
 
 export interface Message {

@@ -7,6 +7,7 @@ import { Loaded, Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Facts, Name } from '../../components/text';
 import { count, time, UNKNOWN } from '../../format';
+import { Consumers } from './consumers';
 import { type Queue, setting } from './model';
 import { Redrives } from './redrives';
 
@@ -36,10 +37,9 @@ const BINDING_COLUMNS: Column<Binding>[] = [
 function Delivery({ queue: { stats } }: { queue: Queue }): VNode {
   const { active_consumer: active, processing_ms: processing } = stats ?? {};
   return (
-    <Section title="Consumers">
+    <Section title="Deliveries">
       <Facts
         facts={[
-          ['Consumers', count(stats?.consumers)],
           ['Active consumer', active ? <Name name={active} /> : undefined],
           [
             'Mean processing time',
@@ -124,6 +124,7 @@ function Routing({ queue }: { queue: Queue }): VNode {
 export function Overview({ queue }: { queue: Queue }): VNode {
   return (
     <>
+      <Consumers name={queue.name} />
       <Section title="History">
         <HistoryCharts kind="queue" name={queue.name} />
       </Section>

@@ -65,7 +65,7 @@ export function ActiveRedrive({ queue }: { queue: Queue }): VNode | null {
             </p>
             <button
               type="button"
-              disabled={!queue.can.read || !queue.can.write || session?.write_refusal !== null}
+              disabled={!queue.can.redrive || session?.write_refusal !== null}
               onClick={cancel}
             >
               Cancel redrive

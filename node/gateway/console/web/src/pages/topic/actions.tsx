@@ -34,7 +34,7 @@ export function SendRecord({ name, topic, onChange }: ChangeProps): VNode {
   };
   return (
     <Action label="Send record" confirm="Send" isAllowed={topic.can.write} onSubmit={send}>
-      <MessageFields label="Value" allowsTombstone />
+      <MessageFields destination={name} label="Value" allowsTombstone />
       <Field label="Partition" hint="If empty, the key decides. Without a key, it is 0.">
         <input name="partition" type="number" min={0} max={topic.partitions - 1} />
       </Field>
@@ -122,13 +122,13 @@ export function DeleteTopic({ name, topic }: TopicProps): VNode {
 
 export function EditSettings({ name, topic }: TopicProps): VNode {
   const save = async (values: Values): Promise<undefined> => {
-    const { set, reset } = settingChanges(values, topic.settings);
+    const { set, reset } = settingChanges(values);
     if (Object.keys(set).length + reset.length > 0) await post('topic/alter', { name, set, reset });
   };
   return (
     <Action label="Edit settings" confirm="Save" isAllowed={topic.can.alter} onSubmit={save}>
       <p class="caution">A lower retention, or compaction, permanently deletes stored records.</p>
-      <SettingsFields settings={topic.settings} />
+      <SettingsFields kind="topic" settings={topic.settings} />
     </Action>
   );
 }

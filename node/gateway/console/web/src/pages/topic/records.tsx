@@ -22,7 +22,7 @@ interface ResultsProps {
 }
 
 function Results({ name, selection, isMerged }: ResultsProps): VNode {
-  const { from = 'newest', key, filter } = selection;
+  const { from = 'newest', key, text, filter } = selection;
   const direction = from === 'newest' ? -1 : 1;
   // The scan also has the other fields of its latest part.
   const scan: Scan<TopicRecord> & Partial<RecordsPart> = useScan<TopicRecord>(
@@ -36,7 +36,7 @@ function Results({ name, selection, isMerged }: ResultsProps): VNode {
     if (scan.isRunning) return <span class="loading">Reading…</span>;
     if (scan.next !== null || scan.unavailable || scan.withheld) return 'No records found so far.';
     if (filter) return 'No record matches. A filter that names a missing field does not match.';
-    if (key || from === 'offset' || from === 'time') return 'No record matches.';
+    if (key || text || from === 'offset' || from === 'time') return 'No record matches.';
     return (
       <>
         No records. Send one here, or with <code>kontiki produce {name}</code>.

@@ -3,7 +3,8 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { Field, valuesOf } from '../../components/action';
-import { hrefWith, navigate, useQuery } from '../../router';
+import { TextSearch } from '../../components/scan';
+import { currentPath, hrefWith, navigate, useQuery } from '../../router';
 
 const NAMES = [
   'from',
@@ -11,6 +12,7 @@ const NAMES = [
   'time_ms',
   'partition',
   'key',
+  'text',
   'filter',
   'language',
   'uncommitted',
@@ -70,7 +72,7 @@ export function SearchForm({ selection, partitions, onRepeat }: SearchFormProps)
     const values = valuesOf(form);
     const time_ms = values.time && String(new Date(values.time).getTime());
     const url = hrefWith(pick({ ...values, time_ms }));
-    if (url === location.pathname + location.search) onRepeat();
+    if (url === currentPath() + location.search) onRepeat();
     else navigate(url);
   };
   return (
@@ -123,6 +125,7 @@ export function SearchForm({ selection, partitions, onRepeat }: SearchFormProps)
       <Field label="Key">
         <input name="key" placeholder="Any" defaultValue={selection.key ?? ''} />
       </Field>
+      <TextSearch text={selection.text} />
       <Field label="Filter">
         <input
           name="filter"

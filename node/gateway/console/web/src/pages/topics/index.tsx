@@ -4,6 +4,7 @@ import type { VNode } from 'preact';
 import { post } from '../../api';
 import { Action, Field, type Values } from '../../components/action';
 import { Page } from '../../components/page';
+import { SettingsFields, settingChanges } from '../../components/settings';
 import { type Column, List } from '../../components/table';
 import { Name } from '../../components/text';
 import { bytes, count, rate } from '../../format';
@@ -42,7 +43,7 @@ const COLUMNS: Column<Row>[] = [
 ];
 
 async function create({ name, partitions, ...others }: Values): Promise<undefined> {
-  const settings = Object.fromEntries(Object.entries(others).filter(([, value]) => value));
+  const settings = settingChanges(others).set;
   await post('topic/create', { name, partitions: Number(partitions), settings });
   navigate(href('/topic', { name }));
 }
@@ -56,16 +57,7 @@ function CreateTopic(): VNode {
       <Field label="Partitions" hint="You can add partitions later, but not remove them.">
         <input name="partitions" type="number" required min={1} max={10_000} defaultValue="1" />
       </Field>
-      <Field label="Cleanup">
-        <select name="cleanup_policy">
-          <option value="">Delete old records</option>
-          <option value="compact">Compact: keep the newest record of each key</option>
-          <option value="compact,delete">Compact, and delete old records</option>
-        </select>
-      </Field>
-      <Field label="Retention" hint="Such as 12h or 30d; -1 for no limit; empty for the default.">
-        <input name="retention_ms" autocomplete="off" />
-      </Field>
+      <SettingsFields kind="topic" />
     </Action>
   );
 }

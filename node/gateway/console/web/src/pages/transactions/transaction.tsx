@@ -5,9 +5,6 @@ import { Name, type Note } from '../../components/text';
 import { plural } from '../../format';
 import './transactions.css';
 
-/** A prepared unit normally waits for seconds, so an older one has probably lost its client. */
-const STALLED_SECONDS = 60;
-
 /** For each kind of holding: its item, the page of its object, and its effect on others. */
 export const KINDS = {
   partitions: ['partition', '/topic', 'Consumers with read_committed cannot read past it.'],
@@ -37,6 +34,7 @@ export interface Transaction {
   state: 'open' | 'prepared' | 'committing' | 'aborting' | 'committed' | 'aborted';
   started_ms: number;
   age: number;
+  is_stalled: boolean;
   timeout: number | null;
   shards: number[];
   holdings: Holdings | null;
@@ -50,7 +48,7 @@ export const isComplete = ({ state }: Transaction): boolean =>
   state === 'committed' || state === 'aborted';
 
 export function stateNote(transaction: Transaction): Note {
-  const isStalled = !isComplete(transaction) && transaction.age >= STALLED_SECONDS;
+  const isStalled = transaction.is_stalled;
   return { level: isStalled ? 'warning' : 'notice', text: transaction.state };
 }
 

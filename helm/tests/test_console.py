@@ -1,0 +1,20 @@
+"""The values with which the console logs users in through an identity provider."""
+
+import re
+
+import yaml
+from chart import CHART, render
+
+
+def test_the_documented_values_mount_the_files_and_reach_the_provider() -> None:
+    page = (CHART.parents[1] / "docs/kubernetes.md").read_text()
+    blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
+    [values] = [yaml.safe_load(it) for it in blocks if "oidc_client_id" in it]
+    objects = render(values)
+    [mount] = [it for it in objects.node["volumeMounts"] if it["name"] == "login"]
+    assert "login" in [it["name"] for it in objects.pod["spec"]["volumes"]]
+    for name, value in values["settings"].items():
+        assert value in str(objects["ConfigMap/kontiki"]["data"])
+        assert not name.endswith("_file") or value.startswith(mount["mountPath"])
+    [rule] = values["networkPolicy"]["egress"]
+    assert rule in objects["NetworkPolicy/kontiki"]["spec"]["egress"]

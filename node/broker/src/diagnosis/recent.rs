@@ -1,0 +1,147 @@
+//! The clients that use, or have used, each object through this node.
+//! Those that have left are kept, because a client that crashes is rarely connected.
+//!
+//! Memory: about 150 bytes per client. Beside connected consumers, at most [`CLIENTS_MAX`] are kept
+//! for each of about twice [`OBJECTS_MAX`] objects of a type.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use kontiki_access::Kind;
+use kontiki_proto::node::activity_part::Client;
+use kontiki_queues::{Attachment, polling_key};
+
+use crate::session::Protocol;
+
+const CLIENTS_MAX: usize = 16;
+const OBJECTS_MAX: usize = 2_048;
+/// Requests are noted before they are validated. No valid name is longer.
+const NAME_BYTES_MAX: usize = 1_024;
+
+/// The client of a request.
+pub(crate) struct Visitor<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) protocol: Protocol,
+    pub(crate) attachment: Option<&'a Arc<Attachment>>,
+    pub(crate) now_ms: i64,
+}
+
+struct Entry {
+    name: String,
+    address: Option<SocketAddr>,
+    protocol: Protocol,
+    attachment: Option<Weak<Attachment>>,
+    seen_ms: i64,
+}
+
+impl Entry {
+    fn is_connected(&self) -> bool {
+        self.attachment.as_ref().is_some_and(|it| it.strong_count() > 0)
+    }
+
+    fn report(&self) -> Client {
+        let attachment = self.attachment.as_ref().and_then(Weak::upgrade);
+        let polls = self.attachment.is_none() && !self.name.is_empty();
+        let key = attachment.as_ref().map_or(0, |it| it.key());
+        Client {
+            name: self.name.clone(),
+            address: self.address.map(|it| it.to_string()).unwrap_or_default(),
+            protocol: self.protocol.name().to_owned(),
+            key: if polls { polling_key(&self.name) } else { key },
+            is_attached: attachment.is_some_and(|it| !it.is_detached()),
+            seen_ms: self.seen_ms,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Objects {
+    clients: BTreeMap<String, Vec<Entry>>,
+    /// The number of objects that were added since the last pruning.
+    added: usize,
+}
+
+impl Objects {
+    /// Keeps the objects with a connected consumer, and the most recently used of the others.
+    fn prune(&mut self) {
+        let idle = self.clients.extract_if(.., |_, all| !all.iter().any(Entry::is_connected));
+        let mut idle: Vec<_> = idle.collect();
+        idle.sort_by_cached_key(|(_, all)| Reverse(all.iter().map(|it| it.seen_ms).max()));
+        self.clients.extend(idle.into_iter().take(OBJECTS_MAX));
+        self.added = 0;
+    }
+}
+
+/// The clients by object type and name.
+#[derive(Default)]
+pub(crate) struct RecentClients(Mutex<BTreeMap<Kind, Objects>>);
+
+impl RecentClients {
+    /// Notes a request. Allocates nothing if its client is known.
+    pub(crate) fn record(&self, kind: Kind, object: &str, visitor: &Visitor<'_>) {
+        let &Visitor { name, address, protocol, attachment, now_ms: seen_ms } = visitor;
+        if object.is_empty() || object.len().max(name.len()) > NAME_BYTES_MAX {
+            return;
+        }
+        let attachment = attachment.map(Arc::downgrade);
+        let polls = attachment.is_none();
+        let entry = || Entry { name: name.to_owned(), address, protocol, attachment, seen_ms };
+        let mut kinds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let objects = kinds.entry(kind).or_default();
+        let Some(all) = objects.clients.get_mut(object) else {
+            if objects.added == OBJECTS_MAX {
+                objects.prune();
+            }
+            objects.added += 1;
+            objects.clients.insert(object.to_owned(), vec![entry()]);
+            return;
+        };
+        // A polling consumer with an id is the same one on any connection.
+        let is_same = |it: &&mut Entry| {
+            it.attachment.is_none()
+                && it.name == name
+                && (!name.is_empty() || it.address == address)
+        };
+        if polls && let Some(known) = all.iter_mut().find(is_same) {
+            (known.address, known.seen_ms) = (address, seen_ms);
+            return;
+        }
+        if all.iter().filter(|it| !it.is_connected()).count() >= CLIENTS_MAX {
+            all.sort_unstable_by_key(|it| Reverse(it.seen_ms));
+            let mut places = 1..CLIENTS_MAX;
+            all.retain(|it| it.is_connected() || places.next().is_some());
+        }
+        all.push(entry());
+    }
+
+    pub(super) fn report(&self, kind: Kind, object: &str) -> Vec<Client> {
+        let kinds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = kinds.get(&kind).and_then(|objects| objects.clients.get(object));
+        all.into_iter().flatten().map(Entry::report).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_bounded_and_connected_consumers_are_kept() {
+        let (recent, connected) = (RecentClients::default(), Attachment::new("q", "c", 0, false));
+        let record = |queue: &str, name: &str, attachment, now_ms| {
+            let visitor =
+                Visitor { name, address: None, protocol: Protocol::Grpc, attachment, now_ms };
+            recent.record(Kind::Queue, queue, &visitor);
+        };
+        record("q", "connected", Some(&connected), 0);
+        (1..100).for_each(|time| record("q", &time.to_string(), None, time));
+        (100..10_000).for_each(|time| record(&time.to_string(), "", None, time));
+        let kept = recent.report(Kind::Queue, "q");
+        assert_eq!(kept.len(), CLIENTS_MAX + 1);
+        assert!(["connected", "99"].iter().all(|name| kept.iter().any(|it| it.name == *name)));
+        assert!(recent.0.lock().unwrap()[&Kind::Queue].clients.len() <= 2 * OBJECTS_MAX + 1);
+    }
+}

@@ -1,0 +1,162 @@
+//! `kontiki apply` and `kontiki export`: the definitions of a cluster's objects in one file. A node
+//! validates them and plans the changes.
+
+mod file;
+mod report;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use kontiki_client::{LatestAdmin, latest};
+use kontiki_definitions::{Definition, KINDS};
+use serde_json::{Value, json};
+
+use self::file::File;
+use super::output::{self, counted};
+use super::{CommandError, Globals};
+
+/// Make topics, queues, exchanges, schemas and rules match a file
+///
+/// The whole file is validated before the first change. A setting that the file omits is reset to
+/// its default. Requires the role `administrator`.
+#[derive(Debug, Args)]
+#[command(after_long_help = "\
+Example file:
+  [[topic]]
+  name = \"orders\"
+  partitions = 6
+  settings.retention_ms = \"30d\"
+
+  [[queue]]
+  name = \"billing\"
+
+  [[feed]]
+  name = \"orders-to-billing\"
+  pattern = \"orders\"
+  queue = \"billing\"")]
+pub struct ApplyArgs {
+    /// TOML file in the format of `kontiki export`, or - for standard input
+    file: PathBuf,
+    /// Validate the file and show the changes, without making them
+    #[arg(long)]
+    dry_run: bool,
+    /// Also delete the objects that the file does not define
+    #[arg(long)]
+    prune: bool,
+    /// With --prune: delete only objects whose names start with this prefix
+    #[arg(long, requires = "prune")]
+    prefix: Option<String>,
+    /// With --prune: delete only objects of these comma-separated kinds
+    #[arg(long, requires = "prune", value_delimiter = ',', value_parser = kinds())]
+    kind: Vec<String>,
+    /// Allow changes that can drop data, such as lowering a retention or deleting a queue
+    #[arg(long)]
+    allow_data_loss: bool,
+}
+
+/// Print topics, queues, exchanges, schemas and rules as a file for `kontiki apply`
+///
+/// The file has no messages, offsets, users or temporary queues. Requires the role `administrator`.
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    /// Export only objects whose names start with this prefix
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Export only objects of these comma-separated kinds
+    #[arg(long, value_delimiter = ',', value_parser = kinds())]
+    kind: Vec<String>,
+}
+
+fn kinds() -> PossibleValuesParser {
+    PossibleValuesParser::new(KINDS)
+}
+
+fn scope(kinds: Vec<String>, prefix: Option<String>) -> latest::DefinitionScope {
+    let mut scope = latest::DefinitionScope::default();
+    (scope.kinds, scope.prefix) = (kinds, prefix.unwrap_or_default());
+    scope
+}
+
+pub(super) async fn export(args: ExportArgs, globals: &Globals) -> Result<(), CommandError> {
+    let mut request = latest::ExportDefinitionsRequest::default();
+    request.scope = Some(scope(args.kind, args.prefix));
+    let texts = globals.client()?.admin().latest().export_definitions(request).await?.definitions;
+    let parsed: Result<Vec<_>, _> = texts.iter().map(|text| Definition::from_json(text)).collect();
+    let definitions = parsed.map_err(|error| {
+        CommandError::failed(error.detail).with_note("use the program of the cluster's release")
+    })?;
+    if globals.is_json() {
+        let all: Value = definitions.iter().map(|one| json!({ one.kind(): one })).collect();
+        return output::json(&json!({ "definitions": all }));
+    }
+    output::payload(file::render(&definitions)?.trim_end().as_bytes())
+}
+
+pub(super) async fn run(args: ApplyArgs, globals: &Globals) -> Result<(), CommandError> {
+    let file = File::read(&args.file)?;
+    let mut request = latest::PlanDefinitionsRequest::default();
+    request.definitions = file.definitions().map(Definition::to_json).collect();
+    if args.prune && request.definitions.is_empty() && args.prefix.is_none() {
+        let text = "the file defines nothing, so --prune would delete everything: add --prefix";
+        return Err(CommandError::usage(text));
+    }
+    request.prune = args.prune.then(|| scope(args.kind, args.prefix));
+    let admin = globals.client()?.admin().latest();
+    let latest::PlanDefinitionsResponse { changes, errors, .. } =
+        admin.plan_definitions(request).await?;
+    let located =
+        errors.iter().map(|it| format!("{}: {}", file.place(it.index, &it.key), it.message));
+    file::refuse(&located.collect::<Vec<_>>())?;
+    let printed = report::plan(&changes, &file, globals.is_json());
+    // A closed pipe must not end the command with success before its changes are made.
+    printed.or_else(|error| if error.is_closed_pipe() { Ok(()) } else { Err(error) })?;
+    if !args.dry_run {
+        require_consent(&changes, args.allow_data_loss, globals)?;
+        Box::pin(execute(&admin, &changes, &file)).await?;
+    }
+    if globals.is_json() { Ok(()) } else { output::line(&report::summary(&changes, args.dry_run)) }
+}
+
+fn require_consent(
+    changes: &[latest::DefinitionChange],
+    allows_data_loss: bool,
+    globals: &Globals,
+) -> Result<(), CommandError> {
+    let (lossy, deleted) = (report::lossy(changes), report::count(changes, "delete"));
+    if lossy > 0 && !allows_data_loss {
+        return Err(CommandError::conflict(format!(
+            "{} can drop data, so nothing was changed: correct the file, or add --allow-data-loss",
+            counted(lossy, "change")
+        )));
+    }
+    let effects = [
+        (deleted > 0).then(|| format!("deletes {}", counted(deleted, "object"))),
+        (lossy > 0).then(|| format!("can drop data of {}", counted(lossy, "object"))),
+    ];
+    let effects: Vec<String> = effects.into_iter().flatten().collect();
+    if effects.is_empty() { Ok(()) } else { globals.confirm(&effects.join(" and ")) }
+}
+
+async fn execute(
+    admin: &LatestAdmin,
+    changes: &[latest::DefinitionChange],
+    file: &File,
+) -> Result<(), CommandError> {
+    for (done, change) in changes.iter().enumerate() {
+        let mut request = latest::ApplyDefinitionRequest::default();
+        request.definition.clone_from(&change.definition);
+        request.delete = change.action == "delete";
+        // The consent covers only the changes whose risk was shown.
+        request.allow_data_loss = !change.data_loss.is_empty();
+        admin.apply_definition(request).await.map_err(|error| {
+            let (place, total) = (file.place(change.index, ""), changes.len());
+            CommandError::from(error)
+                .context(format_args!("{place}: cannot {} {}", change.action, change.object))
+                .with_note(format_args!(
+                    "{done} of {total} changes were made: apply the file again"
+                ))
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! The data of forms: the settings of topics and queues, and the schemas of a destination.
+
+mod settings;
+
+use std::collections::BTreeMap;
+
+use kontiki_broker::queues::QueueSettings;
+use kontiki_broker::schemas::writing::Part;
+use kontiki_broker::topics::{queue_settings, settings as topic_settings};
+use kontiki_broker::{Error, FeatureLevel};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::encoding::Encoding;
+use crate::request::{Route, ViewRequest, json, route};
+
+pub(super) const ROUTES: &[Route] =
+    &[route!(Status "form/settings" => sync fields), route!(Status "form/schemas" => sync schemas)];
+
+/// Lists the settings of a kind of object, the common ones first.
+fn fields(request: &ViewRequest<'_>) -> Result<String, Error> {
+    #[derive(Deserialize)]
+    #[serde(tag = "kind", rename_all = "lowercase")]
+    enum Params {
+        Topic,
+        Queue,
+    }
+    let topic = topic_settings::parse(&BTreeMap::new())?.effective();
+    let (defaults, common, others) = match request.params()? {
+        Params::Topic => (topic_settings::show(&topic), settings::TOPIC_COMMON, settings::TOPIC),
+        Params::Queue => {
+            let queue = QueueSettings::defaults_at(FeatureLevel::NEWEST);
+            (queue_settings::show_all(&topic, &queue), settings::QUEUE_COMMON, settings::QUEUE)
+        }
+    };
+    let all = common.iter().chain(others).chain(settings::SHARED).enumerate();
+    let rows = all.map(|(index, (name, choices, description))| {
+        json!({
+            "name": name,
+            "description": description,
+            "default": defaults.get(*name),
+            "choices": choices.split_whitespace().collect::<Vec<_>>(),
+            "is_common": index < common.len(),
+        })
+    });
+    json(&rows.collect::<Vec<_>>())
+}
+
+/// Returns the schemas with which a message for a topic or queue can be encoded.
+fn schemas(request: &ViewRequest<'_>) -> Result<String, Error> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Params {
+        name: String,
+    }
+    let Params { name } = request.params()?;
+    let [key, value] = [Part::Key, Part::Value].map(|part| {
+        let schema = request.session.destination_schema(&name, part)?;
+        Some(json!({
+            "subject": schema.subject,
+            "version": schema.version,
+            "format": format!("{:?}", schema.format),
+            "is_automatic": Encoding::Auto.applies_to(&schema),
+        }))
+    });
+    json(&json!({ "key": key, "value": value }))
+}

@@ -1,0 +1,33 @@
+// The broker's findings on one object, each with its clients and the next step.
+
+import type { VNode } from 'preact';
+import { Name, type Note, Prose } from './text';
+
+export interface Problem extends Note {
+  advice: string;
+  clients: string[];
+}
+
+export function Clients({ clients }: { clients: string[] }): VNode | null {
+  if (clients.length === 0) return null;
+  return (
+    <>
+      <br />
+      {clients.length === 1 ? 'Client' : 'Clients'}: <Name name={clients.join(', ')} />
+    </>
+  );
+}
+
+/** The defaults apply to the responses of earlier releases. */
+export function Problems({ problems = [] }: { problems: Problem[] }): VNode {
+  return (
+    <div>
+      {problems.map(({ level, text, advice = '', clients = [] }) => (
+        <p key={advice || text} class={level === 'critical' ? 'error' : 'caution'}>
+          <Prose text={text} /> <Prose text={advice} />
+          <Clients clients={clients} />
+        </p>
+      ))}
+    </div>
+  );
+}

@@ -1,0 +1,137 @@
+//! The definition of an object of any kind.
+
+use std::collections::BTreeMap;
+
+use kontiki_broker::Error;
+use kontiki_state::catalog::Catalog;
+use serde::{Deserialize, Deserializer, Serialize, de};
+use serde_json::{Value, json};
+
+use crate::edit::{Edit, Object, Refusal, invalid};
+use crate::kinds;
+
+macro_rules! definitions {
+    ($($variant:ident $name:literal $type:ty,)*) => {
+        /// The names of the kinds. An object depends only on those of its own or an earlier kind.
+        pub const KINDS: &[&str] = &[$($name),*];
+
+        /// The definition of one object. It serializes as its fields, without its kind.
+        #[derive(Debug, Clone, Serialize)]
+        #[serde(untagged)]
+        pub enum Definition {
+            $(#[doc = concat!("The kind `", $name, "`.")] $variant(Box<$type>),)*
+        }
+
+        impl Definition {
+            /// Returns the name of the kind.
+            #[must_use]
+            pub fn kind(&self) -> &'static str {
+                match self { $(Self::$variant(_) => $name,)* }
+            }
+
+            /// Reads the fields of an object of the given kind.
+            ///
+            /// # Errors
+            /// The kind is unknown, or a field is unknown, missing or of the wrong type.
+            pub fn read<'de, D: Deserializer<'de>>(kind: &str, from: D) -> Result<Self, D::Error> {
+                match kind {
+                    $($name => Deserialize::deserialize(from).map(Self::$variant),)*
+                    _ => Err(de::Error::unknown_variant(kind, KINDS)),
+                }
+            }
+
+            fn object(&self) -> &dyn Object {
+                match self { $(Self::$variant(object) => &**object,)* }
+            }
+
+            fn all(catalog: &Catalog) -> Vec<Self> {
+                let mut all = Vec::new();
+                $(all.extend(<$type>::all(catalog).into_iter().map(Box::new).map(Self::$variant));)*
+                all
+            }
+        }
+    };
+}
+
+definitions! {
+    Parameter "parameter" kinds::parameter::Parameter,
+    Subject "subject" kinds::subject::Subject,
+    Schema "schema" kinds::schema::Schema,
+    Converter "converter" kinds::converter::Converter,
+    Topic "topic" kinds::topic::Topic,
+    Queue "queue" kinds::queue::Queue,
+    Exchange "exchange" kinds::exchange::Exchange,
+    Binding "binding" kinds::binding::Binding,
+    Subscription "subscription" kinds::subscription::Subscription<false>,
+    Feed "feed" kinds::subscription::Subscription<true>,
+    Role "role" kinds::role::Role,
+    Rule "rule" kinds::rule::Rule,
+}
+
+impl Definition {
+    /// Returns the form in which the API carries a definition.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        json!({ self.kind(): self }).to_string()
+    }
+
+    /// The inverse of [`to_json`](Self::to_json).
+    ///
+    /// # Errors
+    /// The text is not a definition.
+    pub fn from_json(text: &str) -> Result<Self, Error> {
+        let parsed = serde_json::from_str(text).and_then(|mut members: BTreeMap<String, Value>| {
+            let only = members.pop_first().filter(|_| members.is_empty());
+            let (kind, fields) = only.ok_or_else(|| de::Error::custom("expected one member"))?;
+            Self::read(&kind, fields)
+        });
+        parsed.map_err(|error| invalid(format!("invalid definition: {error}")).error)
+    }
+
+    /// Returns a text that identifies the object, such as "queue jobs".
+    #[must_use]
+    pub fn title(&self) -> String {
+        format!("{} {}", self.kind(), self.object().identity())
+    }
+
+    /// Returns a key that sorts objects in the order of their creation.
+    pub(crate) fn rank(&self) -> (Option<usize>, u32) {
+        (KINDS.iter().position(|kind| *kind == self.kind()), self.object().rank())
+    }
+
+    pub(crate) fn edit(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
+        self.object().edit(catalog)
+    }
+
+    pub(crate) fn deletion(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
+        self.object().deletion(catalog)
+    }
+
+    pub(crate) fn missing_target(&self, catalog: &Catalog) -> Option<String> {
+        self.object().missing_target(catalog)
+    }
+}
+
+/// Selects objects. The default selects all.
+#[derive(Debug, Clone, Default)]
+pub struct Scope {
+    /// Only these [`KINDS`]; empty for all.
+    pub kinds: Vec<String>,
+    /// Only names with this prefix.
+    pub prefix: String,
+}
+
+impl Scope {
+    pub(crate) fn select(&self, catalog: &Catalog) -> Result<Vec<Definition>, Error> {
+        if let Some(kind) = self.kinds.iter().find(|kind| !KINDS.contains(&kind.as_str())) {
+            let expected = format!("one of {}", KINDS.join(", "));
+            return Err(Error::invalid("kind", format_args!("{kind:.64}"), &expected));
+        }
+        let mut all = Definition::all(catalog);
+        all.retain(|one| {
+            (self.kinds.is_empty() || self.kinds.iter().any(|kind| kind == one.kind()))
+                && one.object().name().starts_with(&self.prefix)
+        });
+        Ok(all)
+    }
+}

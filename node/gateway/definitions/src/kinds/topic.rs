@@ -1,0 +1,171 @@
+//! Topics, including event stores.
+
+use kontiki_broker::topics::{NewTopic, is_internal_topic, settings};
+use kontiki_kafka::check_stored_config;
+use kontiki_state::catalog::{self, AlterTopic, Catalog, Command, CreateTopic, FeatureLevel};
+use kontiki_state::settings::{KafkaConfigs, Overrides, SettingName};
+use kontiki_storage::id::TopicId;
+use serde::{Deserialize, Serialize};
+
+use super::{find_topic, is_default, is_unmanaged};
+use crate::data_loss;
+use crate::edit::{Edit, Object, Refusal, at, invalid};
+use crate::texts::{Map, Texts};
+
+/// The definition of a topic.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Topic {
+    name: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    partitions: Option<u32>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    settings: Texts,
+    #[serde(default, skip_serializing_if = "is_default")]
+    kafka_configs: Texts,
+}
+
+/// Returns the settings that are set explicitly.
+pub(super) fn explicit(overrides: &Overrides) -> Map {
+    let mut all = settings::show(&overrides.effective());
+    let set = SettingName::ALL.into_iter().filter(|name| overrides.is_set(*name));
+    set.filter_map(|name| all.remove_entry(name.as_str())).collect()
+}
+
+/// Parses topic settings. An error names the one that is wrong.
+pub(super) fn parse(given: &Map) -> Result<Overrides, Refusal> {
+    let wrong = given.iter().find(|(name, value)| settings::normalize(name, value).is_none());
+    settings::parse(given).map_err(|error| match wrong {
+        Some((name, _)) => at(name)(error),
+        None => error.into(),
+    })
+}
+
+/// Returns the command that replaces the settings `old` with `new`.
+pub(super) fn alteration(topic: TopicId, old: &Overrides, new: Overrides) -> AlterTopic {
+    let is_removed = |name: &SettingName| old.is_set(*name) && !new.is_set(*name);
+    let reset = SettingName::ALL.into_iter().filter(is_removed).collect();
+    AlterTopic { topic, set: new, reset, settings_version: None, validate_only: false, queue: None }
+}
+
+/// Returns the step that deletes a topic or queue.
+pub(super) fn deletion(found: Option<&catalog::Topic>, contents: &str) -> Edit {
+    let mut edit = Edit::default();
+    if let Some(topic) = found.map(|row| row.topic) {
+        edit.report.data_loss.push(format!("its {contents} are deleted"));
+        edit.step(Command::DeleteTopic { topic }, async move |it| it.delete_by_id(topic.0).await);
+    }
+    edit
+}
+
+/// Returns the highest `min.insync.replicas` that the cluster can meet.
+fn in_sync_max(catalog: &Catalog) -> u32 {
+    let Some(cluster) = catalog.cluster() else { return 1 };
+    let replicas = catalog.placements().map(|it| it.voters.len()).min().unwrap_or(1);
+    let can_wait = cluster.feature_level >= FeatureLevel::IN_SYNC_REPLICAS;
+    u32::try_from(if can_wait { replicas } else { replicas / 2 + 1 }).unwrap_or(u32::MAX)
+}
+
+impl Topic {
+    fn of(row: &catalog::Topic) -> Self {
+        let effective = settings::show(&row.settings());
+        // A stored config is obsolete once its setting was changed through another protocol.
+        let configs = row.overrides.kafka_configs.iter().filter_map(|(name, value)| {
+            let value = value.clone()?;
+            check_stored_config(name, &value, &effective, u32::MAX)
+                .is_ok()
+                .then(|| (name.clone(), value))
+        });
+        Self {
+            name: row.name.clone(),
+            partitions: u32::try_from(row.partitions.len()).ok(),
+            settings: Texts::with_units(explicit(&row.overrides)),
+            kafka_configs: Texts(configs.collect()),
+        }
+    }
+
+    fn configs(&self) -> KafkaConfigs {
+        self.kafka_configs.0.clone().into_iter().map(|(name, it)| (name, Some(it))).collect()
+    }
+
+    fn create(&self, edit: &mut Edit, partitions: u32, overrides: Overrides) {
+        let (name, validate_only) = (self.name.clone(), false);
+        let request = NewTopic {
+            topic: name.clone(),
+            partitions,
+            settings: self.settings.0.clone(),
+            validate_only,
+            if_not_exists: false,
+            queue: None,
+        };
+        let create =
+            CreateTopic { name, partitions, overrides, request: None, validate_only, queue: None };
+        edit.step(Command::CreateTopic(create), async move |it| it.create_topic(request).await);
+    }
+
+    fn alter(&self, edit: &mut Edit, topic: TopicId, old: &Overrides, new: Overrides) {
+        let removed = old.kafka_configs.keys().map(|name| (name.clone(), None));
+        let configs: KafkaConfigs = removed.chain(self.configs()).collect();
+        let alter = alteration(topic, old, Overrides { kafka_configs: configs.clone(), ..new });
+        let reset = alter.reset.iter().map(ToString::to_string).collect();
+        let (name, set) = (self.name.clone(), self.settings.0.clone());
+        edit.step(Command::AlterTopic(alter), async move |session| {
+            session.alter_topic_with_configs(&name, set, reset, configs, false).await
+        });
+    }
+}
+
+impl Object for Topic {
+    fn all(catalog: &Catalog) -> Vec<Self> {
+        let rows = catalog.active_topics().filter(|row| row.queue.is_none() && !is_unmanaged(row));
+        rows.filter(|row| !is_internal_topic(&row.name)).map(Self::of).collect()
+    }
+
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn edit(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
+        let found = find_topic(catalog, &self.name, false)?;
+        if is_internal_topic(&self.name) {
+            return Err(invalid("name is reserved for Kafka: choose another name"));
+        }
+        if found.is_some_and(is_unmanaged) {
+            return Err(invalid("it is a mirror, whose link sets its settings: promote it first"));
+        }
+        let overrides = parse(&self.settings.0)?;
+        let effective = settings::show(&overrides.effective());
+        for (name, value) in &self.kafka_configs.0 {
+            check_stored_config(name, value, &effective, in_sync_max(catalog))
+                .map_err(|it| invalid(it).at(name))?;
+        }
+        let old = found.map(Self::of);
+        let total = self.partitions.or(old.as_ref().and_then(|old| old.partitions)).unwrap_or(1);
+        let settings = Texts::with_units(explicit(&overrides));
+        let new = Self { partitions: Some(total), settings, ..self.clone() };
+        let mut edit = Edit::between(old.as_ref(), &new, &["name"]);
+        let Some((row, old)) = found.zip(old) else {
+            new.create(&mut edit, total, overrides.clone());
+            // Creating the topic with its configs would add the defaults of Kafka's clients.
+            if !new.kafka_configs.0.is_empty() {
+                new.alter(&mut edit, catalog.next_topic(), &Overrides::default(), overrides);
+            }
+            return Ok(edit);
+        };
+        if (&old.settings, &old.kafka_configs) != (&new.settings, &new.kafka_configs) {
+            let overrides = Overrides { kafka_configs: self.configs(), ..overrides };
+            edit.report.data_loss = data_loss::of_topic(&row.overrides, &overrides);
+            new.alter(&mut edit, row.topic, &row.overrides, overrides);
+        }
+        if old.partitions != new.partitions {
+            edit.report.warnings.push("a key may map to another partition afterwards".to_owned());
+            let add = Command::AddPartitions { topic: row.topic, total, validate_only: false };
+            edit.step(add, async move |it| it.add_partitions(&new.name, total, false).await);
+        }
+        Ok(edit)
+    }
+
+    fn deletion(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
+        Ok(deletion(find_topic(catalog, &self.name, false)?, "records"))
+    }
+}

@@ -1,0 +1,102 @@
+//! Declarative administration: exports the definitions of a cluster's objects, and makes a cluster
+//! match them. The command line reads and writes the file.
+//!
+//! Each kind of object translates its difference from the catalog into steps. A step is a call on
+//! the session, paired with the catalog command that the call proposes. [`plan`] runs the commands
+//! on a copy of the catalog, so the state machine validates them. [`apply`] makes the calls, which
+//! are authorized and audited like any other.
+//!
+//! * `definition`: an object of any kind; `kinds`: one module for each; `texts`: maps of settings
+//! * `edit`: the steps for one object; `planner`: those for all; `data_loss`: their risks
+
+// The broker's futures are deeply nested.
+#![recursion_limit = "256"]
+
+mod data_loss;
+mod definition;
+mod edit;
+mod kinds;
+mod planner;
+mod texts;
+
+#[cfg(test)]
+mod tests;
+
+use kontiki_broker::{Error, Kind, Session};
+use kontiki_state::catalog::Catalog;
+use kontiki_storage::blocking;
+
+pub use self::definition::{Definition, KINDS, Scope};
+use self::edit::Edit;
+pub use self::edit::Report;
+pub use self::planner::{Change, Problem};
+
+/// Returns the definitions of the objects in `scope`.
+///
+/// # Errors
+/// The client is not an administrator, the scope is invalid, or the catalog is unavailable.
+pub async fn export(session: &Session, scope: &Scope) -> Result<Vec<Definition>, Error> {
+    let catalog = copy(session).await?;
+    blocking::run(|| scope.select(&catalog))
+}
+
+/// Returns the changes that make the cluster match `definitions`, which are JSON texts, or else
+/// their problems. Objects in `prune` without a definition are deleted.
+///
+/// # Errors
+/// As [`export`].
+pub async fn plan(
+    session: &Session,
+    definitions: &[String],
+    prune: Option<&Scope>,
+) -> Result<Result<Vec<Change>, Vec<Problem>>, Error> {
+    let mut catalog = copy(session).await?;
+    blocking::run(|| planner::run(session, &mut catalog, definitions, prune))
+}
+
+/// Makes one object match its definition, or deletes it. Repeating the call changes nothing.
+///
+/// # Errors
+/// As [`export`]; or the change is refused, or can drop data although that is not allowed.
+pub async fn apply(
+    session: &Session,
+    definition: &str,
+    is_deletion: bool,
+    allows_data_loss: bool,
+) -> Result<(), Error> {
+    let edit = current_edit(session, definition, is_deletion).await?;
+    if let Some(loss) = edit.report.data_loss.first().filter(|_| !allows_data_loss) {
+        let refusal = edit::invalid(format!("the change can drop data ({loss}): plan it again"));
+        return Err(Error { kind: Kind::Conflict, ..refusal.error });
+    }
+    // A client that disconnects must not leave a replaced binding deleted.
+    let done = tokio::spawn(edit.run(session.clone())).await;
+    let Err(error) = done.map_err(|_| Error::outcome_unknown("the definition"))? else {
+        return Ok(());
+    };
+    // Another client, or an earlier attempt of this one, may have made the same change.
+    let is_done = matches!(error.kind, Kind::Exists | Kind::NotFound)
+        && current_edit(session, definition, is_deletion).await?.is_empty();
+    if is_done { Ok(()) } else { Err(error) }
+}
+
+async fn current_edit(session: &Session, json: &str, is_deletion: bool) -> Result<Edit, Error> {
+    // A denial takes precedence over an invalid definition.
+    let definition = Definition::from_json(json);
+    let is_slow = matches!(definition, Ok(Definition::Schema(_) | Definition::Parameter(_)));
+    let edit = move |catalog: &Catalog| {
+        if is_deletion { definition?.deletion(catalog) } else { definition?.edit(catalog) }
+    };
+    let edit = if is_slow {
+        // Schemas and patterns must not be compiled under the catalog's lock.
+        let catalog = copy(session).await?;
+        blocking::run(|| edit(&catalog))
+    } else {
+        Box::pin(session.read_definitions(edit)).await?
+    };
+    edit.map_err(|refusal| refusal.error)
+}
+
+async fn copy(session: &Session) -> Result<Box<Catalog>, Error> {
+    Box::pin(session.read_definitions(|catalog| Box::new(catalog.clone()))).await
+}

@@ -1,0 +1,201 @@
+//! Applies definitions to a copy of the catalog, and collects the changes or the problems.
+
+use std::collections::BTreeSet;
+
+use kontiki_broker::events::filter::CompiledFilter;
+use kontiki_broker::schemas::formats::convert::Patch;
+use kontiki_broker::{Error, Session, access, exchanges, subscriptions};
+use kontiki_state::Stamp;
+use kontiki_state::catalog::kafka::KafkaCommand;
+use kontiki_state::catalog::{Catalog, Command, Reply, Topic, schemas};
+use kontiki_storage::WriteBatch;
+use kontiki_storage::id::LogIndex;
+
+use crate::definition::{Definition, Scope};
+use crate::edit::{Edit, Refusal, Report, at, invalid};
+use crate::kinds::schema::comparison::check_enforceable;
+
+/// Maximum number of problems that a plan reports.
+const PROBLEMS_MAX: usize = 100;
+/// Maximum length of a problem's message, which can quote the definition.
+const MESSAGE_CHARS_MAX: usize = 4_096;
+
+/// The creation, update or deletion of one object.
+#[derive(Debug, Clone)]
+pub struct Change {
+    /// The index of the definition in the request; `None` for a deletion.
+    pub index: Option<u32>,
+    /// The object.
+    pub definition: Definition,
+    /// The description of the change.
+    pub report: Report,
+}
+
+/// The reason why a definition cannot be applied.
+#[derive(Debug, Clone)]
+pub struct Problem {
+    /// The index of the definition in the request; `None` for a deletion.
+    pub index: Option<u32>,
+    /// The key or setting that is probably wrong, or empty.
+    pub key: String,
+    /// The error message, which names the object.
+    pub message: String,
+}
+
+/// A definition, and its index in the request if it has one.
+type Entry = (Option<u32>, Definition);
+
+struct Planner<'a> {
+    session: &'a Session,
+    catalog: &'a mut Catalog,
+    changes: Vec<Change>,
+    problems: Vec<Problem>,
+}
+
+pub(crate) fn run(
+    session: &Session,
+    catalog: &mut Catalog,
+    definitions: &[String],
+    prune: Option<&Scope>,
+) -> Result<Result<Vec<Change>, Vec<Problem>>, Error> {
+    let existing = prune.map(|scope| scope.select(catalog)).transpose()?.unwrap_or_default();
+    let mut planner = Planner { session, catalog, changes: Vec::new(), problems: Vec::new() };
+    let (mut wanted, mut titles) = (Vec::new(), BTreeSet::new());
+    for (index, text) in (0..).map(Some).zip(definitions) {
+        match Definition::from_json(text) {
+            Ok(definition) if titles.insert(definition.title()) => wanted.push((index, definition)),
+            Ok(definition) => {
+                let refusal = invalid("it is defined twice: remove one definition");
+                planner.refuse(index, &definition.title(), refusal);
+            }
+            Err(error) => planner.refuse(index, "request", error.into()),
+        }
+    }
+    let wanted = in_creation_order(wanted);
+    wanted.iter().for_each(|entry| planner.add(entry));
+    if planner.problems.is_empty() {
+        let unwanted = existing.into_iter().filter(|one| !titles.contains(&one.title()));
+        planner.prune(unwanted.map(|one| (None, one)).collect(), &wanted);
+    }
+    let Planner { catalog, mut changes, mut problems, .. } = planner;
+    for change in changes.iter_mut().filter(|change| change.index.is_some()) {
+        let missing = change.definition.missing_target(catalog);
+        change.report.warnings.extend(missing.map(|target| format!("{target} does not exist")));
+    }
+    problems.sort_by_key(|problem| problem.index);
+    Ok(if problems.is_empty() { Ok(changes) } else { Err(problems) })
+}
+
+impl Planner<'_> {
+    fn add(&mut self, (index, definition): &Entry) {
+        let (edit, verb) = match index {
+            Some(_) => (definition.edit(self.catalog), ""),
+            None => (definition.deletion(self.catalog), "cannot delete "),
+        };
+        match edit.and_then(|mut edit| self.simulate(&mut edit).map(|()| edit)) {
+            Ok(edit) if edit.is_empty() => {}
+            Ok(Edit { report, .. }) => {
+                self.changes.push(Change { index: *index, definition: definition.clone(), report });
+            }
+            Err(refusal) => self.refuse(*index, &format!("{verb}{}", definition.title()), refusal),
+        }
+    }
+
+    /// Adds the deletions, and checks that they leave the wanted objects intact.
+    fn prune(&mut self, unwanted: Vec<Entry>, wanted: &[Entry]) {
+        if unwanted.is_empty() {
+            return;
+        }
+        let before: Vec<_> = wanted.iter().map(|(_, it)| it.missing_target(self.catalog)).collect();
+        in_creation_order(unwanted).iter().rev().for_each(|entry| self.add(entry));
+        for ((index, definition), missing) in wanted.iter().zip(before) {
+            let lost = definition.missing_target(self.catalog).filter(|_| missing.is_none());
+            let needed = match (lost, definition.edit(self.catalog)) {
+                (Some(target), _) => target,
+                (None, Ok(edit)) if edit.is_empty() => continue,
+                (None, Ok(_)) => "its virtual host, or its last binding or schema".to_owned(),
+                (None, Err(refusal)) => format!("an object it needs ({})", refusal.error.detail),
+            };
+            let detail = format!("pruning would delete {needed}: define that too, or neither");
+            self.refuse(*index, &definition.title(), invalid(detail));
+        }
+    }
+
+    fn simulate(&mut self, edit: &mut Edit) -> Result<(), Refusal> {
+        let stamp = Stamp { index: LogIndex(0), term: 0, time_ms: self.session.wall_ms() };
+        for command in &mut edit.commands {
+            if let Command::Schemas(command) = command {
+                command.seen = self.catalog.version();
+            }
+            self.check(command)?;
+            let reply = self.catalog.apply(stamp, command, &mut WriteBatch::new(), &mut Vec::new());
+            if let Reply::TopicCreated { partitions, .. } | Reply::TopicAltered { partitions, .. } =
+                reply.map_err(Error::from)?
+                && let Some(at) =
+                    partitions.first().and_then(|it| self.catalog.partition(it.partition))
+                && let Some(subject) = self.catalog.topic(at.topic).and_then(Topic::schema_subject)
+            {
+                check_enforceable(self.catalog.schemas(), subject)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the checks that the catalog leaves to the proposer of a command.
+    fn check(&self, command: &Command) -> Result<(), Refusal> {
+        if let Command::Bind(bind) = command
+            && let Some(source) = self.catalog.exchange(&bind.route.source)
+        {
+            exchanges::check_binding(bind, &source.kind)?;
+        } else if let Command::CreateSubscription(create) = command {
+            if !create.feed.as_ref().is_some_and(|feed| feed.is_exact) {
+                subscriptions::check_new(&create.pattern, create.syntax, create.filter.as_ref())?;
+            }
+            if let Some(feed) = &create.feed {
+                CompiledFilter::new(&feed.events)?;
+            }
+        } else if let Command::AddRule { rule } = command {
+            access::check_rule(rule, self.catalog).map_err(at("name"))?;
+        } else if let Command::Kafka(command) = command
+            && let KafkaCommand::CreateAcls(acls) = &**command
+        {
+            acls.iter().try_for_each(|acl| self.session.check_acl(acl))?;
+        } else if let Command::Schemas(command) = command
+            && let schemas::Change::SetConverter(converter) = &command.change
+        {
+            Patch::parse(&converter.patch).map_err(|error| invalid(format!("patch: {error}")))?;
+        }
+        Ok(())
+    }
+
+    fn refuse(&mut self, index: Option<u32>, title: &str, Refusal { key, error }: Refusal) {
+        if self.problems.len() < PROBLEMS_MAX {
+            let message = format!("{title:.256}: {:.MESSAGE_CHARS_MAX$}", error.detail);
+            self.problems.push(Problem { index, key, message });
+        }
+    }
+}
+
+/// Sorts by rank, and puts each schema after its references and its subject's earlier versions.
+fn in_creation_order(mut entries: Vec<Entry>) -> Vec<Entry> {
+    entries.sort_by_key(|(_, definition)| definition.rank());
+    let version = |(_, definition): &Entry| {
+        if let Definition::Schema(schema) = definition { Some(schema.key()) } else { None }
+    };
+    let Some(start) = entries.iter().position(|it| version(it).is_some()) else { return entries };
+    let mut pending: Vec<Entry> = entries.extract_if(.., |it| version(it).is_some()).collect();
+    let mut waiting: BTreeSet<_> = pending.iter().filter_map(version).collect();
+    let later = entries.split_off(start);
+    loop {
+        let count = pending.len();
+        entries.extend(pending.extract_if(.., |(_, definition)| {
+            let Definition::Schema(schema) = definition else { return true };
+            !schema.follows_any(&waiting) && waiting.remove(&schema.key())
+        }));
+        if pending.len() == count {
+            // Any that remain form a cycle, which their validation reports.
+            entries.extend(pending.into_iter().chain(later));
+            return entries;
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! `Cluster.Diagnose`.
+
+use kontiki_broker::Error;
+use kontiki_broker::diagnosis::{ClientInfo, Finding, OBJECTS, Query};
+use kontiki_proto::latest as v1;
+
+use super::{problem_to_wire, severity_to_wire};
+use crate::{Service, size};
+
+pub(super) async fn diagnose(
+    service: &Service,
+    request: v1::DiagnoseRequest,
+) -> Result<v1::DiagnoseResponse, Error> {
+    let kind = OBJECTS.into_iter().find(|kind| kind.name() == request.object);
+    if kind.is_none() && !request.object.is_empty() {
+        return Err(Error::invalid(
+            "object",
+            "unknown",
+            "queue, group, subscription or transaction",
+        ));
+    }
+    let mut query = Query { kind, name: &request.name, ..Query::default() };
+    if request.limit > 0 {
+        query.limit = request.limit as usize;
+    }
+    let found = service.session.diagnose(&query).await?;
+    let total = found.findings.len() + found.omitted.values().sum::<usize>();
+    let findings = found.findings.into_iter().map(finding_to_wire).collect();
+    let mut response = v1::DiagnoseResponse::default();
+    response.findings = size::page(findings, service.options.answer_bytes_max).0;
+    response.omitted = (total - response.findings.len()) as u64;
+    response.complete = found.is_complete;
+    if kind.is_none()
+        && request.name.is_empty()
+        && let Some(cluster) = service.session.overview()?
+    {
+        response.problems = cluster.problems.iter().cloned().map(problem_to_wire).collect();
+    }
+    Ok(response)
+}
+
+fn finding_to_wire(Finding { name, symptom, clients }: Finding) -> v1::Finding {
+    let mut wire = v1::Finding::default();
+    wire.kind = symptom.kind.name().into();
+    wire.severity = severity_to_wire(symptom.severity()).into();
+    wire.object = symptom.kind.object().name().into();
+    wire.name = name;
+    wire.count = symptom.count;
+    wire.text = symptom.text();
+    wire.advice = symptom.kind.advice().into();
+    wire.clients = clients.into_iter().map(client_to_wire).collect();
+    wire
+}
+
+fn client_to_wire(client: ClientInfo) -> v1::FindingClient {
+    let mut wire = v1::FindingClient::default();
+    wire.name = client.name;
+    wire.address = client.address;
+    wire.protocol = client.protocol;
+    wire.leased = client.leased;
+    wire
+}
