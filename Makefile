@@ -83,7 +83,7 @@ test-all: test ## Run all of the above, release build tests, long simulations an
 	scripts/test deny long-simulation
 
 .PHONY: bench
-bench: build ## Run a short version of each benchmark; SAVE=yes updates docs/performance.md
+bench: build ## Run a short version of each benchmark; SAVE=yes updates docs/concepts/performance.md
 	@$(RELEASE) scripts/bench $(if $(SAVE),--save)
 
 .PHONY: compare

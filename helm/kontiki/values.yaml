@@ -1,4 +1,4 @@
-# See docs/kubernetes.md. For options that are not listed here, use `settings` (node configuration)
+# See docs/operate/kubernetes.md. For options that are not listed here, use `settings` (node configuration)
 # and `podSpec` (pod fields).
 
 # Number of nodes: 1, 3, 5 or 7. `helm upgrade` moves data to added nodes, and off nodes before it
@@ -51,13 +51,13 @@ settings: {}
 tls:
   enabled: true
   # Policy for plaintext connections. Use "preferred", then "accepted", only while migrating a
-  # running release to TLS (see docs/kubernetes.md); otherwise "refused".
+  # running release to TLS (see docs/operate/kubernetes.md); otherwise "refused".
   plainText: refused
   # Name of an existing Secret with tls.crt, tls.key and ca.crt.
   secretName: ""
   # A cert-manager issuer, instead of secretName. Example: {kind: ClusterIssuer, name: internal}.
   # If neither is set, the chart generates a CA and a certificate, and keeps them across upgrades.
-  # With either, administrators cannot log in with client certificates (see docs/kubernetes.md).
+  # With either, administrators cannot log in with client certificates (see docs/operate/kubernetes.md).
   issuerRef: {}
   # Additional DNS names for the certificate. The names of the Services are always included.
   dnsNames: []
@@ -69,13 +69,13 @@ access:
   # peer-secret. Default: the chart generates a Secret and keeps it across upgrades.
   secretName: ""
 
-# Encryption at rest (see docs/encryption.md). Only new volumes are encrypted.
+# Encryption at rest (see docs/operate/encryption.md). Only new volumes are encrypted.
 encryption:
   # Name of an existing Secret whose entry `keys` is a file from `kontiki key generate`.
   secretName: ""
 
 persistence:
-  # Volume size per node. To increase it later, see docs/kubernetes.md.
+  # Volume size per node. To increase it later, see docs/operate/kubernetes.md.
   size: 10Gi
   # Storage class of the volumes. Default: the Kubernetes cluster's default class.
   storageClass: null

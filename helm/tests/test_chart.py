@@ -174,7 +174,7 @@ def test_what_an_upgrade_cannot_change_is_said_before(tmp_path: Path) -> None:
         {"persistence": {"size": "20Gi"}},
     ]
     for values in changes:
-        with pytest.raises(ValueError, match="see docs/kubernetes.md"):
+        with pytest.raises(ValueError, match="see docs/operate/kubernetes.md"):
             render({"global": {"found": found}, **values}, chart)
 
 
@@ -192,7 +192,7 @@ def test_a_running_release_is_encrypted_step_by_step(tmp_path: Path) -> None:
         assert ("KONTIKI_INSECURE" in names) == (values != steps[-1])
         for later in steps[number + 2 :]:
             policies = '"(only|preferred)" to "(accepted|refused)"'
-            with pytest.raises(ValueError, match=f"{policies}: see docs/kubernetes.md"):
+            with pytest.raises(ValueError, match=f"{policies}: see docs/operate/kubernetes.md"):
                 render({"global": {"found": dict(objects)}, **later}, chart)
         found = dict(objects)
     # Both ways, where nodes have certificates; others know each other by a secret.
@@ -200,7 +200,7 @@ def test_a_running_release_is_encrypted_step_by_step(tmp_path: Path) -> None:
     plain: Object = {"tls": {"enabled": False}}
     alone = render({"global": {"found": {}}, **plain, **users}, chart)
     for values in [plain | nobody, {"tls": {"plainText": "preferred"}} | users]:
-        with pytest.raises(ValueError, match="see docs/kubernetes.md"):
+        with pytest.raises(ValueError, match="see docs/operate/kubernetes.md"):
             render({"global": {"found": dict(alone)}, **values}, chart)
     # Nodes of three kinds would not all reach each other.
     alone = render({"global": {"found": {}}, **steps[0]}, chart)

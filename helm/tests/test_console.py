@@ -7,7 +7,7 @@ from chart import CHART, render
 
 
 def test_the_documented_values_mount_the_files_and_reach_the_provider() -> None:
-    page = (CHART.parents[1] / "docs/kubernetes.md").read_text()
+    page = (CHART.parents[1] / "docs/operate/kubernetes.md").read_text()
     blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
     [values] = [yaml.safe_load(it) for it in blocks if "oidc_client_id" in it]
     objects = render(values)

@@ -1193,7 +1193,7 @@ pub struct LeaderHint {
 pub struct Error {
     #[prost(enumeration = "ErrorKind", tag = "1")]
     pub kind: i32,
-    /// Stable, machine-readable error code, such as 103; 0 if there is only a kind. docs/errors.md
+    /// Stable error code, such as 103; 0 if there is only a kind. docs/reference/errors.md
     /// lists the codes. Codes are never reused.
     #[prost(uint32, tag = "2")]
     pub code: u32,

@@ -31,7 +31,7 @@ pub mod v1 {
     include!("../generated/kontiki.v1.rs");
 }
 
-/// The values of an error's `code`, which `docs/errors.md` explains.
+/// The values of an error's `code`, which `docs/reference/errors.md` explains.
 ///
 /// Names that start with `STATE_` are rejections by a shard's state machine. A node can detect some
 /// of the same conditions earlier, and then returns the code without that prefix.

@@ -1,4 +1,4 @@
-"""Compares Kontiki with Kafka, RabbitMQ and NATS. docs/performance.md explains the method."""
+"""Compares Kontiki with Kafka, RabbitMQ and NATS. README.md explains the method."""
 
 import argparse
 import os

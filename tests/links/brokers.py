@@ -71,7 +71,7 @@ def check_rabbitmq(folder):
         fill_rabbitmq(server)
         env = {"RABBITMQ": f"http://guest:guest@{HOST}:{server.management}"}
         env["KONTIKI"] = f"http://guest:guest@{cluster.address('management')}"
-        with Guide("migrate-rabbitmq.md", folder, env) as guide:
+        with Guide("migrate/rabbitmq.md", folder, env) as guide:
             skipped = json.loads(guide.run("api/definitions"))["skipped"]
             equal(
                 [(it["name"], it["skipped"]) for it in skipped],
@@ -122,7 +122,7 @@ def check_sqs_and_kurrentdb(folder):
     with (
         Cluster(folder / "old", 1) as old,
         Cluster(folder / "new", 1) as new,
-        Guide("migrate-sqs-kurrentdb.md", folder, env) as guide,
+        Guide("migrate/sqs-kurrentdb.md", folder, env) as guide,
     ):
         urls = [f"http://{it.address('sqs')}" for it in (old, new)]
         session = boto3.Session("a", "b", region_name="us-east-1")

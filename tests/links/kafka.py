@@ -155,7 +155,7 @@ def check_guide(folder):
             addresses = {"kafka.example.com:9093": source.secure_address}
             addresses["registry.example.com:8081"] = registry.address("registry")
             with Guide(
-                "migrate-kafka.md", folder, cluster.variables(), addresses
+                "migrate/kafka.md", folder, cluster.variables(), addresses
             ) as guide:
                 try_logins(folder, guide.block("[kafka.old.source]"), cluster)
                 follow_guide(guide, source, registry.address("registry"), cluster)

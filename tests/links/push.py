@@ -51,7 +51,7 @@ def check_guide(folder):
     ports = {"8000": str(first), "8001": str(first + 1)}
     with (
         Cluster(folder / "cluster") as cluster,
-        Guide("webhooks.md", folder, cluster.variables(), ports) as guide,
+        Guide("applications/webhooks.md", folder, cluster.variables(), ports) as guide,
     ):
         guide.run("queue create shipments")
         file = folder / "links.toml"

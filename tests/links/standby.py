@@ -55,7 +55,7 @@ def check_guide(folder):
                 replacements[f"{name}.example.com:9640"] = it.address("client")
                 shutil.copy(it.authority, folder / f"{name}-ca.pem")
                 (folder / f"{name}.password").write_text(PASSWORD)
-            guide = Guide("standby.md", folder, {}, replacements)
+            guide = Guide("operate/standby.md", folder, {}, replacements)
             guide.run("key generate")
             link = Link(folder, guide.block("[standby.north]"))
             assert "included" in link.command("run", "--dry-run")

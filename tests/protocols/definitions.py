@@ -22,7 +22,7 @@ from _node import KONTIKI, node
 # The module's type hints do not export its classes.
 admin: Any = confluent_kafka.admin
 
-GUIDE = Path(__file__).parents[2] / "docs/apply.md"
+GUIDE = Path(__file__).parents[2] / "docs/operate/apply.md"
 FLAGS = ["--set=storage.free_bytes_min=0", "--set=segments.preallocate=false"]
 TOPIC = "arn:aws:sns:us-east-1:000000000000:news"
 POLICY = {"pattern": "^work", "definition": {"max-length": 500}}

@@ -9,7 +9,7 @@ panels:
     unit: reqps
     empty: None
     about: >-
-      Unsuccessful requests by outcome. Should be close to 0. docs/errors.md describes each outcome and how
+      Unsuccessful requests by outcome. Should be close to 0. docs/reference/errors.md describes each outcome and how
       clients should handle it.
     queries: {"{{outcome}}": 'sum by (outcome) (rate(kontiki_broker_requests_total{@, outcome!="ok"}[@]))'}
     runbook: failing-requests

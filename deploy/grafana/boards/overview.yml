@@ -78,7 +78,7 @@ panels:
     runbook: waiting-messages
   - title: Requests
     unit: reqps
-    about: Completed client requests by outcome. Most should be ok. docs/errors.md describes the other outcomes.
+    about: Completed client requests by outcome. Most should be ok. docs/reference/errors.md describes the other outcomes.
     queries: {"{{outcome}}": 'sum by (outcome) (rate(kontiki_broker_requests_total{@}[@]))'}
   - title: Produce latency
     unit: s

@@ -44,14 +44,14 @@ deleted to enlarge its volumes. */}}
 {{- end }}
 {{- /* An autoscaler enforces its maximum even if scaling down is disabled. */}}
 {{- if lt (int $values.maxReplicas) $size }}
-{{- fail (printf "autoscaling.maxReplicas must be at least the number of nodes, %d: to scale down, see docs/kubernetes.md" $size) }}
+{{- fail (printf "autoscaling.maxReplicas must be at least the number of nodes, %d: to scale down, see docs/operate/kubernetes.md" $size) }}
 {{- end }}
 {{- if and $found $values.omitReplicas }}
 {{- fail "autoscaling.omitReplicas must be false in `helm upgrade`, which could otherwise stop all nodes but one" }}
 {{- end }}
 {{- /* A template cannot tell `helm install` from `helm template`, and no default is safe for both. */}}
 {{- if not (or $found (kindIs "bool" $values.omitReplicas)) }}
-{{- fail "set autoscaling.omitReplicas: false with Helm or Flux, true with Argo CD or `helm template` (see docs/kubernetes.md)" }}
+{{- fail "set autoscaling.omitReplicas: false with Helm or Flux, true with Argo CD or `helm template` (see docs/operate/kubernetes.md)" }}
 {{- end }}
 {{- else if and (dig "metadata" "annotations" "kontiki/autoscaled" "" $found) (gt (include "kontiki.running" . | int) $size) }}
 {{- /* Helm deletes the autoscaler only after the scale-in job, during which it could add nodes. */}}

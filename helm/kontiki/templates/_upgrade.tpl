@@ -14,7 +14,7 @@ modified. */}}
 {{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict }}
 {{- $old := dig "metadata" "annotations" "kontiki/fixed" "{}" $found | fromJson }}
 {{- $new := include "kontiki.fixed" . | fromYaml }}
-{{- $why := "see docs/kubernetes.md for the procedure" }}
+{{- $why := "see docs/operate/kubernetes.md for the procedure" }}
 {{- range $key, $value := $new }}
 {{- $before := get $old $key }}
 {{- if and (hasKey $old $key) (ne $before $value) }}

@@ -1,4 +1,5 @@
-//! The headers that have a meaning in more than one protocol. `docs/clients/headers.md` lists them.
+//! The headers that have a meaning in more than one protocol. `docs/reference/headers.md` lists
+//! them.
 //!
 //! * [`reserved`]: the treatment of `kontiki.*` headers that a client sends
 //! * [`properties`]: the names of a message's content type, correlation id and message id

@@ -1,5 +1,5 @@
 //! Replaces the cluster for a restore. The clients of restartable suites are killed with the old
-//! cluster, and started again once the restore is complete, as `docs/backup.md` requires of
+//! cluster, and started again once the restore is complete, as `docs/operate/backup.md` requires of
 //! transactional producers and of readers that track their own offsets. The clients of other
 //! features start only then, on the topics and queues that the backup holds.
 

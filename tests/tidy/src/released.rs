@@ -4,8 +4,8 @@
 /// The only reasons for which a change may break a working program.
 const REASONS: [&str; 2] = ["Wrong result: ", "Security hole: "];
 
-/// Returns a line for each metric in `docs/metrics.md`, with its type, and for each alert in a
-/// Prometheus rule file.
+/// Returns a line for each metric in `docs/reference/metrics.md`, with its type, and for each alert
+/// in a Prometheus rule file.
 #[must_use]
 pub fn monitoring_names(metrics: &str, rules: &str) -> Vec<String> {
     let metrics = metrics.lines().filter_map(|line| {

@@ -103,7 +103,7 @@ fn the_contract_only_grows() {
 fn the_released_contract_metrics_and_alerts_still_exist() {
     let mut current = contract::lines(kontiki_proto::DESCRIPTORS, "kontiki.v1");
     current.extend(released::monitoring_names(
-        include_str!("../../../docs/metrics.md"),
+        include_str!("../../../docs/reference/metrics.md"),
         include_str!("../../../deploy/prometheus/rules/kontiki.yml"),
     ));
     for frozen in [
@@ -118,7 +118,7 @@ fn the_released_contract_metrics_and_alerts_still_exist() {
 #[test]
 fn new_incompatible_changes_have_a_reason() {
     let rows = released::unjustified_changes(
-        include_str!("../../../docs/operating.md"),
+        include_str!("../../../docs/operate/cluster.md"),
         include_str!("../released/df33928/incompatible-changes.txt"),
     );
     assert!(

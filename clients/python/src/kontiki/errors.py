@@ -9,7 +9,7 @@ class KontikiError(Exception):
     """An error that a node returned, or that the client raised itself.
 
     Attributes:
-        code: The stable number from docs/errors.md, or 0 if the error has only a kind.
+        code: The stable number from docs/reference/errors.md, or 0 if the error has only a kind.
         retry_after: The delay that the node suggests before a retry, in seconds, or 0.
         outcome_unknown: Whether this or an earlier attempt of the request may have taken effect.
     """

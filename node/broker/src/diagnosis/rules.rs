@@ -1,5 +1,5 @@
 //! The conditions of all findings. They judge outcomes, such as acknowledgements, and not whether a
-//! consumer is connected. `docs/diagnose.md` lists them.
+//! consumer is connected. `docs/operate/diagnose.md` lists them.
 
 use std::time::Duration;
 

@@ -208,7 +208,7 @@ fn duration(ms: u64) -> String {
 mod tests {
     #[test]
     fn the_manual_describes_every_kind() {
-        let page = include_str!("../../../../docs/diagnose.md");
+        let page = include_str!("../../../../docs/operate/diagnose.md");
         for (name, ..) in super::KINDS {
             assert!(page.contains(&format!("| `{name}` |")), "{name}");
         }

@@ -1,5 +1,5 @@
 //! The kinds of objects. The fields of each struct are the keys of its table in the file, which
-//! `docs/apply.md` describes.
+//! `docs/operate/apply.md` describes.
 
 pub(crate) mod binding;
 pub(crate) mod converter;

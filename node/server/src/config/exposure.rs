@@ -12,8 +12,8 @@ impl Config {
     /// # Errors
     /// Returns the first unprotected address, with a remedy.
     pub fn check_exposure(&self) -> Result<(), InvalidSetting> {
-        let remedy = "see docs/security.md, or pass --insecure to give full access to anyone who \
-                      can reach this address";
+        let remedy = "see docs/operate/security.md, or pass --insecure to give full access to \
+                      anyone who can reach this address";
         let invalid = |key: String, address: &str, reason: &str| InvalidSetting {
             text: format!("{key} = {address}: {reason}; {remedy}"),
             key,

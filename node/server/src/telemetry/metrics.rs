@@ -1,5 +1,5 @@
-//! The registry behind `/metrics`. A test checks that `docs/metrics.md` lists exactly these
-//! metrics.
+//! The registry behind `/metrics`. A test checks that `docs/reference/metrics.md` lists exactly
+//! these metrics.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

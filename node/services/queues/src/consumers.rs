@@ -1,5 +1,5 @@
 //! Attaches and detaches the consumers of queues. The queue's state machine stores them and decides
-//! between them; see `docs/design/queues.md`.
+//! between them; see `docs/internals/queues.md`.
 //!
 //! | module | runs on | purpose |
 //! |---|---|---|

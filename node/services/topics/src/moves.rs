@@ -1,4 +1,4 @@
-//! Moves partitions between shards; `docs/design/moves.md` describes the protocol.
+//! Moves partitions between shards; `docs/internals/moves.md` describes the protocol.
 //!
 //! * `admin`: records, lists and cancels moves; `plan`: chooses the moves of a rebalance
 //! * `leader`: follows the catalog on the shards that this node leads

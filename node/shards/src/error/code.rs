@@ -1,4 +1,4 @@
-//! Machine-readable error codes. Append-only; `docs/errors.md` lists them.
+//! Machine-readable error codes. Append-only; `docs/reference/errors.md` lists them.
 
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! A shard's part in moving a partition to another shard: its state, and the steps that change it.
 //!
 //! The catalog alone [decides](crate::catalog::MoveCommand) a move. A shard only freezes its copy,
-//! and later follows the decision. `docs/design/moves.md` describes the protocol.
+//! and later follows the decision. `docs/internals/moves.md` describes the protocol.
 
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};

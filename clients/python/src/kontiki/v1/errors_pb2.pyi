@@ -105,7 +105,7 @@ class Error(google.protobuf.message.Message):
     RETRY_AFTER_MS_FIELD_NUMBER: builtins.int
     kind: global___ErrorKind.ValueType
     code: builtins.int
-    """Stable, machine-readable error code, such as 103; 0 if there is only a kind. docs/errors.md
+    """Stable error code, such as 103; 0 if there is only a kind. docs/reference/errors.md
     lists the codes. Codes are never reused.
     """
     message: builtins.str

@@ -22,7 +22,7 @@ export async function reserveProxy(directory) {
 
 /** Node 1 starts each login, node 2 completes it, and other requests alternate. */
 export async function startProxy(directory, cluster) {
-  const manual = readFileSync(join(ROOT, 'docs/console-access.md'), 'utf8');
+  const manual = readFileSync(join(ROOT, 'docs/operate/console-access.md'), 'utf8');
   const [block] = manual.match(/location \/kontiki\/ \{[^}]*\}/);
   const address = (node) => `127.0.0.1:${cluster.port('http', node)}`;
   const pinned = (path, node) =>

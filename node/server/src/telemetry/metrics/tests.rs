@@ -1,4 +1,5 @@
-//! Tests of `/metrics`, including that `docs/metrics.md` lists exactly the exported metrics.
+//! Tests of `/metrics`, including that `docs/reference/metrics.md` lists exactly the exported
+//! metrics.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +16,9 @@ use super::*;
 use crate::config::DialOptions;
 use crate::net::PeerDialer;
 
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
+const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
 
-/// If this environment variable is set, the test regenerates `docs/metrics.md`.
+/// If this environment variable is set, the test regenerates `docs/reference/metrics.md`.
 const WRITE: &str = "KONTIKI_WRITE_METRICS";
 
 fn status(shard: u32) -> Status {
@@ -138,9 +139,9 @@ async fn the_documented_metrics_match_the_exported_metrics() {
         list.push_str(&format!("| `{name}` | {kind} | {help} |\n"));
     }
     if std::env::var_os(WRITE).is_some() {
-        std::fs::write(PATH, &list).expect("docs/metrics.md is writable");
+        std::fs::write(PATH, &list).expect("docs/reference/metrics.md is writable");
     }
-    let written = std::fs::read_to_string(PATH).expect("docs/metrics.md exists");
+    let written = std::fs::read_to_string(PATH).expect("docs/reference/metrics.md exists");
     assert!(
         written == list,
         "run this test with {WRITE}=1 and commit {PATH}; expected contents:\n{list}"
