@@ -142,6 +142,9 @@ pub fn forbidden_words(texts: &[TextFile]) -> Vec<Finding> {
         if text.path.ends_with("Cargo.lock") {
             continue;
         }
+        if !words.iter().any(|word| text.text.contains(word.as_str())) {
+            continue;
+        }
         for (index, line) in text.text.lines().enumerate() {
             for word in words.iter().filter(|word| line.contains(word.as_str())) {
                 let message = format!("`{word}` is forbidden in this repository");

@@ -1,79 +1,80 @@
 //! Runs the repository checks on this repository.
 
+use std::sync::LazyLock;
+
 use kontiki_tidy::repository::Repository;
 use kontiki_tidy::{
     client, code, contract, cycles, dependencies, errors, links, options, released, report, size,
     style,
 };
 
+/// Shared by the tests, because parsing takes longer than most checks.
+static REPOSITORY: LazyLock<Repository> = LazyLock::new(Repository::read);
+
 #[test]
 fn files_and_lines_are_within_the_length_limits() {
-    let repository = Repository::read();
-    report(style::long_files(&repository.sources));
-    report(style::long_lines(&repository.sources));
+    report(style::long_files(&REPOSITORY.sources));
+    report(style::long_lines(&REPOSITORY.sources));
 }
 
 #[test]
 fn functions_and_import_cycles_are_within_the_size_limits() {
-    let repository = Repository::read();
-    report(size::long_functions(&repository.sources));
-    report(cycles::large(&repository.sources));
+    report(size::long_functions(&REPOSITORY.sources));
+    report(cycles::large(&REPOSITORY.sources));
 }
 
 #[test]
 fn modules_have_a_header_and_a_specific_name() {
-    let repository = Repository::read();
-    report(style::missing_headers(&repository.sources));
-    report(style::generic_names(&repository.sources));
-    report(style::other_layouts(&repository.sources));
+    report(style::missing_headers(&REPOSITORY.sources));
+    report(style::generic_names(&REPOSITORY.sources));
+    report(style::other_layouts(&REPOSITORY.sources));
 }
 
 #[test]
 fn doc_comments_name_their_subject() {
-    report(style::vague_doc_comments(&Repository::read().sources));
+    report(style::vague_doc_comments(&REPOSITORY.sources));
 }
 
 #[test]
 fn no_file_contains_a_forbidden_word() {
-    report(style::forbidden_words(&Repository::read().texts));
+    report(style::forbidden_words(&REPOSITORY.texts));
 }
 
 #[test]
 fn non_test_code_contains_no_banned_fragments() {
-    report(code::banned(&Repository::read().sources));
+    report(code::banned(&REPOSITORY.sources));
 }
 
 #[test]
 fn every_unsafe_has_a_safety_comment() {
-    report(code::unexplained_unsafe(&Repository::read().sources));
+    report(code::unexplained_unsafe(&REPOSITORY.sources));
 }
 
 #[test]
 fn every_option_is_documented() {
-    report(options::undocumented(&Repository::read().sources));
+    report(options::undocumented(&REPOSITORY.sources));
 }
 
 #[test]
 fn every_error_code_is_documented() {
-    report(errors::undocumented(&Repository::read()));
+    report(errors::undocumented(&REPOSITORY));
 }
 
 #[test]
 fn documentation_links_resolve() {
-    report(links::broken(&Repository::read()));
+    report(links::broken(&REPOSITORY));
 }
 
 #[test]
 fn crates_have_only_allowed_dependencies() {
-    let repository = Repository::read();
-    let manifests: Vec<_> = repository.named("Cargo.toml").collect();
+    let manifests: Vec<_> = REPOSITORY.named("Cargo.toml").collect();
     report(dependencies::violations(&manifests));
 }
 
 #[test]
 fn new_types_of_the_client_are_non_exhaustive() {
     let released = include_str!("../../../clients/rust/tests/released/2a7ad36/types.rs");
-    report(client::exhaustive_types(&Repository::read().sources, released));
+    report(client::exhaustive_types(&REPOSITORY.sources, released));
 }
 
 #[test]

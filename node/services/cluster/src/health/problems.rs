@@ -241,8 +241,7 @@ pub(super) fn unencrypted_nodes(nodes: &[NodeDescription]) -> Option<Problem> {
     }
     let text = format!("the data of {} is not encrypted", format_list("node", &nodes));
     let advice = "set storage.key_file, and convert the nodes as in \
-                  docs/operate/encryption.md: a key file \
-                  encrypts only a new data directory";
+                  docs/operate/encryption.md: a key file encrypts only a new data directory";
     Some(Problem { nodes, ..problem(ProblemKind::NotEncrypted, text, advice) })
 }
 
