@@ -1,5 +1,6 @@
 //! Information about a connection's peer: its address, client certificate and quota.
 
+use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -26,6 +27,8 @@ struct PeerInfoInner {
     owner: OnceLock<Owner>,
     /// The connection's entry in the list of client connections, if its listener has one.
     record: Option<Arc<ConnectionRecord>>,
+    /// A value that the gateway shares between the connection's calls.
+    shared: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
 #[derive(Debug)]
@@ -53,6 +56,7 @@ impl PeerInfo {
             certificate,
             owner: OnceLock::new(),
             record,
+            shared: OnceLock::new(),
         }))
     }
 
@@ -78,6 +82,13 @@ impl PeerInfo {
     #[must_use]
     pub fn certificate(&self) -> Option<&str> {
         self.0.certificate.as_deref()
+    }
+
+    /// Returns the value that the connection's calls share, which the first call creates. `None` if
+    /// that value has another type.
+    pub fn shared<T: Any + Send + Sync>(&self, create: impl FnOnce() -> Arc<T>) -> Option<Arc<T>> {
+        let shared = self.0.shared.get_or_init(|| create() as Arc<dyn Any + Send + Sync>);
+        Arc::clone(shared).downcast::<T>().ok()
     }
 
     /// Records the name that the client gives itself, for the list of connections. Only the first
@@ -124,5 +135,17 @@ impl PeerInfo {
     /// Records transferred bytes, and returns how long to pause if the rate limit is exceeded.
     pub(crate) fn record_transfer(&self, bytes: usize) -> Option<Duration> {
         self.0.owner.get()?.usage.transferred(bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_calls_on_one_connection_share_a_value() {
+        let connection = PeerInfo::default();
+        let calls = [(connection.clone(), 1_u8), (connection, 2), (PeerInfo::default(), 3)];
+        assert_eq!(calls.map(|(peer, value)| *peer.shared(|| Arc::new(value)).unwrap()), [1, 1, 3]);
     }
 }

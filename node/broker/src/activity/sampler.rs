@@ -4,7 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::Activity;
@@ -18,9 +18,12 @@ const INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// The interval between samples is this multiple of the time that a sample takes, which limits
 /// sampling to 1% of a core.
 const IDLE_RATIO: u32 = 100;
+/// Replaces [`IDLE_RATIO`] while a client waits for a new sample.
+const WOKEN_IDLE_RATIO: u32 = 10;
 /// Maximum interval between two samples of the activity statistics.
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
-/// Minimum delay between the first two samples. Rates are unknown until the second one.
+/// Minimum delay before a sample that a client waits for, such as the second one: rates are unknown
+/// until then.
 const FIRST_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the first request for statistics waits for them. If they are not ready by then, the
 /// response has names but no numbers.
@@ -33,6 +36,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) struct Sampler {
     state: Mutex<SamplerState>,
     latest: watch::Sender<Option<Arc<Activity>>>,
+    wakeup: Notify,
     /// Set if the node records a history, which takes its own samples.
     history: OnceLock<Mutex<Store>>,
     /// Updated by all samples, including those for the history.
@@ -52,6 +56,7 @@ impl Default for Sampler {
         Self {
             state,
             latest: watch::Sender::default(),
+            wakeup: Notify::new(),
             history: OnceLock::new(),
             progress: Mutex::default(),
         }
@@ -68,6 +73,11 @@ impl Sampler {
     pub(crate) fn with_history<T>(&self, access: impl FnOnce(&mut Store) -> T) -> Option<T> {
         let mut store = self.history.get()?.lock().unwrap_or_else(PoisonError::into_inner);
         Some(access(&mut store))
+    }
+
+    /// Starts the next sample now. Has no effect shortly after a sample, so callers repeat it.
+    pub(crate) fn wake(&self) {
+        self.wakeup.notify_waiters();
     }
 
     fn lock(&self) -> MutexGuard<'_, SamplerState> {
@@ -120,12 +130,18 @@ async fn run_sampler(services: Arc<Services>) {
         let sample = Sample::collect(&services).await;
         let started = Instant::now();
         let activity = Activity::from_sample(&services, &sample, before.as_ref());
-        let idle = ((sample.busy + started.elapsed()) * IDLE_RATIO).min(INTERVAL_MAX);
+        let cost = sample.busy + started.elapsed();
+        let idle = (cost * IDLE_RATIO).min(INTERVAL_MAX);
         let pause =
             if before.is_none() { FIRST_INTERVAL.max(idle / 4) } else { INTERVAL_MIN.max(idle) };
         services.sampler.latest.send_replace(Some(Arc::new(activity)));
         before = Some(sample);
+        let woken = async {
+            tokio::time::sleep(FIRST_INTERVAL.max(cost * WOKEN_IDLE_RATIO)).await;
+            services.sampler.wakeup.notified().await;
+        };
         tokio::select! {
+            () = woken => {}
             () = tokio::time::sleep(pause) => {}
             () = services.node.stopped() => return,
         }

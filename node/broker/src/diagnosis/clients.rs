@@ -3,6 +3,7 @@
 //! for findings that are shown.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -203,9 +204,23 @@ pub(crate) async fn name_clients(services: &Arc<Services>, findings: &mut [Findi
             // The last client shows where a missing one used to run.
             clients.truncate(1);
         }
+        if matches!(kind, FindingKind::Failing | FindingKind::Poison) {
+            omit_restarts(&mut clients);
+        }
         clients.truncate(NAMED_MAX);
         finding.clients = clients;
     }
+}
+
+/// Keeps the clients that are connected or hold leases, and the latest one of each other host. A
+/// consumer that crashes returns with a new port, and often a new name. Relies on the order of
+/// [`match_leases`].
+fn omit_restarts(clients: &mut Vec<ClientInfo>) {
+    let mut hosts = BTreeSet::new();
+    clients.retain(|it| {
+        let host = it.address.rsplit_once(':').map_or("", |(host, _)| host);
+        hosts.insert(host.to_owned()) || it.is_attached || it.held_since_ms.is_some()
+    });
 }
 
 /// Names the owner of a group's stalled partition, or else the first members.

@@ -6,7 +6,9 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use kontiki_access::Kind;
@@ -19,6 +21,10 @@ const CLIENTS_MAX: usize = 16;
 const OBJECTS_MAX: usize = 2_048;
 /// Requests are noted before they are validated. No valid name is longer.
 const NAME_BYTES_MAX: usize = 1_024;
+/// A client that repeats its requests is noted once in this time.
+const REFRESH_MS: i64 = 1_000;
+/// Clients whose fingerprints share a slot are only noted more often.
+const FINGERPRINT_SLOTS: u64 = 4_096;
 
 /// The client of a request.
 pub(crate) struct Visitor<'a> {
@@ -76,11 +82,37 @@ impl Objects {
 }
 
 /// The clients by object type and name.
-#[derive(Default)]
-pub(crate) struct RecentClients(Mutex<BTreeMap<Kind, Objects>>);
+pub(crate) struct RecentClients {
+    kinds: Mutex<BTreeMap<Kind, Objects>>,
+    /// Hashes of the latest requests, so that repeated ones need no lock.
+    fingerprints: Box<[AtomicU64]>,
+}
+
+impl Default for RecentClients {
+    fn default() -> Self {
+        let fingerprints = (0..FINGERPRINT_SLOTS).map(|_| AtomicU64::new(0)).collect();
+        Self { kinds: Mutex::default(), fingerprints }
+    }
+}
 
 impl RecentClients {
-    /// Notes a request. Allocates nothing if its client is known.
+    /// Stores a request's fingerprint. Returns false if the client has already used the object in
+    /// this period of [`REFRESH_MS`].
+    fn mark_seen(&self, kind: Kind, object: &str, visitor: &Visitor<'_>) -> bool {
+        // This hasher has fixed keys, which keeps the simulation deterministic.
+        let mut hasher = DefaultHasher::new();
+        let period = visitor.now_ms / REFRESH_MS;
+        (kind.name(), object, visitor.name, visitor.address, period).hash(&mut hasher);
+        let fingerprint = hasher.finish();
+        let slot = &self.fingerprints[(fingerprint % FINGERPRINT_SLOTS) as usize];
+        let is_new = slot.load(Ordering::Relaxed) != fingerprint;
+        if is_new {
+            slot.store(fingerprint, Ordering::Relaxed);
+        }
+        is_new
+    }
+
+    /// Notes a request. Takes no lock and allocates nothing if its client was just noted.
     pub(crate) fn record(&self, kind: Kind, object: &str, visitor: &Visitor<'_>) {
         let &Visitor { name, address, protocol, attachment, now_ms: seen_ms } = visitor;
         if object.is_empty() || object.len().max(name.len()) > NAME_BYTES_MAX {
@@ -88,8 +120,11 @@ impl RecentClients {
         }
         let attachment = attachment.map(Arc::downgrade);
         let polls = attachment.is_none();
+        if polls && !self.mark_seen(kind, object, visitor) {
+            return;
+        }
         let entry = || Entry { name: name.to_owned(), address, protocol, attachment, seen_ms };
-        let mut kinds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
         let objects = kinds.entry(kind).or_default();
         let Some(all) = objects.clients.get_mut(object) else {
             if objects.added == OBJECTS_MAX {
@@ -118,7 +153,7 @@ impl RecentClients {
     }
 
     pub(super) fn report(&self, kind: Kind, object: &str) -> Vec<Client> {
-        let kinds = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
         let all = kinds.get(&kind).and_then(|objects| objects.clients.get(object));
         all.into_iter().flatten().map(Entry::report).collect()
     }
@@ -127,6 +162,18 @@ impl RecentClients {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_polling_client_is_noted_once_per_second() {
+        let (recent, protocol) = (RecentClients::default(), Protocol::Sqs);
+        for (port, now_ms) in [(1, 0), (1, 900), (2, 901), (1, 1_000), (1, 1_900)] {
+            let address = Some(SocketAddr::from(([127, 0, 0, 1], port)));
+            let visitor = Visitor { name: "", address, protocol, attachment: None, now_ms };
+            recent.record(Kind::Queue, "q", &visitor);
+        }
+        let seen: Vec<i64> = recent.report(Kind::Queue, "q").iter().map(|it| it.seen_ms).collect();
+        assert_eq!(seen, [1_000, 901]);
+    }
 
     #[test]
     fn memory_is_bounded_and_connected_consumers_are_kept() {
@@ -142,6 +189,6 @@ mod tests {
         let kept = recent.report(Kind::Queue, "q");
         assert_eq!(kept.len(), CLIENTS_MAX + 1);
         assert!(["connected", "99"].iter().all(|name| kept.iter().any(|it| it.name == *name)));
-        assert!(recent.0.lock().unwrap()[&Kind::Queue].clients.len() <= 2 * OBJECTS_MAX + 1);
+        assert!(recent.kinds.lock().unwrap()[&Kind::Queue].clients.len() <= 2 * OBJECTS_MAX + 1);
     }
 }

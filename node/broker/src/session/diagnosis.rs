@@ -38,6 +38,7 @@ impl Session {
             if is_current || started.elapsed() >= COMPLETE_WAIT {
                 break (activity, is_current);
             }
+            self.services.sampler.wake();
             sleep(COMPLETE_CHECK).await;
         };
         let has_match = query.has_match(&activity);

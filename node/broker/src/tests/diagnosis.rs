@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_state::settings::Overrides;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::cluster::three_nodes;
 use super::groups::{assigned, join_as, offset};
@@ -13,6 +13,7 @@ use super::node::{BEGIN_MS, TestNode, record};
 use super::routes::ann;
 use crate::diagnosis::{Finding, Query};
 use crate::queues::{Action, Attachment, Departure, Message, Receive, Settle};
+use crate::subscriptions::SubscribeParams;
 use crate::{BrokerConfig, Kind, Options, Session, testing};
 
 const FAIL: Action = Action::Release { delay_ms: Some(5_000), failed: true };
@@ -130,6 +131,8 @@ async fn only_queues_with_bad_outcomes_have_findings() {
     let hidden = ann.diagnose(&Query { name: "hung", ..Query::default() }).await;
     assert_eq!(hidden.unwrap_err().kind, Kind::NotFound);
     Worker::new(&node, "crash", 3).work(100).await;
+    // On the paused clock, the last sample could otherwise be as new as the call.
+    sleep(Duration::from_millis(1)).await;
     assert_eq!(findings(&ann).await, [""; 0]);
 }
 
@@ -144,7 +147,7 @@ async fn a_work_queue_whose_workers_have_left_is_no_retry_queue() {
     worker.work(1).await;
     worker.crash().await;
     assert_eq!(findings(&node.session).await, [""; 0], "the worker may be restarting");
-    sleep(Duration::from_secs(15)).await;
+    sleep(Duration::from_secs(16)).await;
     assert_eq!(findings(&node.session).await, ["no_consumer jobs :1 w1"]);
 }
 
@@ -180,6 +183,59 @@ async fn groups_that_do_not_advance_and_open_transactions_have_findings() {
         tokio::select! { found = Box::pin(advance) => found, found = Box::pin(stay) => found };
     assert_eq!(found[..2], ["group_stopped stopped -", "group_stalled billing ann"]);
     assert!(matches!(&found[2..], [it] if it.starts_with("transaction ") && it.ends_with(" :5")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn growing_lag_and_unread_subscriptions_have_findings() {
+    let node = node().await;
+    for topic in ["orders", "empty"] {
+        node.create(topic, 1, Overrides::default()).await;
+    }
+    for (name, topic) in [("hung", "orders"), ("idle", "empty"), ("unused", "orders")] {
+        node.create_subscription(name, topic).await;
+    }
+    let session = client(&node, 6);
+    let subscribe = SubscribeParams { name: "hung".to_owned(), ..SubscribeParams::default() };
+    let _hung = session.subscribe(subscribe).await.unwrap();
+    node.produce("orders", 0, vec![record(b"x"); 500]).await.unwrap();
+    for round in 0..17 {
+        node.produce("orders", 0, vec![record(b"x"); 2]).await.unwrap();
+        for (group, next) in [("slow", round), ("recovering", round * 10)] {
+            node.session.reset_offsets(group, vec![offset(0, next)]).await.unwrap();
+        }
+        sleep(Duration::from_secs(20)).await;
+    }
+    let expected = ["group_behind slow -", "subscription hung :6", "subscription unused -"];
+    assert_eq!(findings(&node.session).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_loop_names_only_its_latest_connection() {
+    let node = node().await;
+    node.create_queue("jobs", &[]).await;
+    for port in 1..=12 {
+        fill(&node, "jobs", 1).await;
+        let worker = Worker::new(&node, "jobs", port);
+        assert_eq!(worker.receive(1).await.len(), 1);
+        worker.crash().await;
+        sleep(Duration::from_secs(5)).await;
+    }
+    let found = node.session.diagnose(&Query::default()).await.unwrap().findings;
+    assert_eq!(found[0].symptom.kind.name(), "failing");
+    assert_eq!(found[0].clients.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["w12"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_diagnosis_does_not_wait_for_the_next_periodic_sample() {
+    let node = node().await;
+    node.create_queue("jobs", &[]).await;
+    // The samples are due after 0, 1 and 3 seconds.
+    node.session.activity().await.unwrap();
+    sleep(Duration::from_millis(2_100)).await;
+    fill(&node, "jobs", 1).await;
+    let started = Instant::now();
+    assert_eq!(findings(&node.session).await, ["no_consumer jobs -"]);
+    assert!(started.elapsed() < Duration::from_millis(500));
 }
 
 #[tokio::test(start_paused = true)]

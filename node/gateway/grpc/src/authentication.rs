@@ -27,7 +27,7 @@ pub(super) struct CallAuthenticator {
     listener: Listener,
     options: Arc<Options>,
     fetch_count: Arc<AtomicUsize>,
-    /// The client of all calls if authentication is disabled.
+    /// The client of all calls if authentication is disabled. Each connection then has one session.
     anonymous: Option<Client>,
 }
 
@@ -63,7 +63,8 @@ impl CallAuthenticator {
     ) -> Result<Option<Arc<Service>>, Error> {
         let peer_info = peer_info(request);
         if let Some(anonymous) = &self.anonymous {
-            return Ok(Some(self.service(anonymous.clone(), &peer_info)));
+            let create = || self.service(anonymous.clone(), &peer_info);
+            return Ok(Some(peer_info.shared(create).unwrap_or_else(create)));
         }
         let authorization = Authorization::from_headers(request.headers())?;
         let remote = peer_info.remote_address().map(|remote| remote.ip());

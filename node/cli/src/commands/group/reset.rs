@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use kontiki_client::v1::list_offsets_request::{Query, query::At};
-use kontiki_client::{Admin, Client, Error, Isolation, Position, v1};
+use kontiki_client::{Admin, Client, Error, Isolation, Position, codes, v1};
 use serde_json::{Value, json};
 
 use super::{committed, describe};
@@ -114,7 +114,13 @@ async fn commit_offsets(
     for chunk in offsets.chunks(OFFSETS_MAX) {
         let (group, offsets, forget) = (group.to_owned(), chunk.to_vec(), Vec::new());
         let request = v1::ResetOffsetsRequest { group, offsets, forget };
-        let failures = admin.reset_offsets(request).await?.failures;
+        let failures = match admin.reset_offsets(request).await {
+            // The API reports a group with members as NOT_FOUND, although the group exists.
+            Err(error) if error.code == codes::GROUP_UNKNOWN_MEMBER => {
+                return Err(CommandError::conflict(error.message));
+            }
+            result => result?.failures,
+        };
         if let Some(failure) = failures.into_iter().next() {
             let error = CommandError::from(Error::from(failure.error.unwrap_or_default()));
             return Err(error.context(format!("{}/{}", failure.topic, failure.partition)));

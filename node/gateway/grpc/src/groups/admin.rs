@@ -5,7 +5,7 @@ use kontiki_broker::groups::coordinator::{
     GroupDescription, GroupKind, GroupState, MemberDescription,
 };
 use kontiki_broker::groups::offsets::Lag;
-use kontiki_broker::{Error, Routing};
+use kontiki_broker::{Code, Error, Kind, Routing};
 use kontiki_proto::latest as v1;
 use v1::join_group_response::Failure;
 
@@ -25,7 +25,7 @@ pub(super) async fn reset_offsets(
     if !set.is_empty() {
         let offsets = offsets.into_iter().map(wire::offset_from_wire).collect();
         let reset = service.session.reset_offsets(&group, offsets);
-        results.extend(set.into_iter().zip(reset.await?));
+        results.extend(set.into_iter().zip(reset.await.map_err(reset_error)?));
     }
     if !to_delete.is_empty() {
         let partitions = to_delete.clone();
@@ -37,6 +37,14 @@ pub(super) async fn reset_offsets(
         Some(Failure { topic, partition, error })
     };
     Ok(v1::ResetOffsetsResponse { failures: results.into_iter().filter_map(failure).collect() })
+}
+
+/// Released programs recognize a reset of a running group by `GROUP_UNKNOWN_MEMBER`.
+fn reset_error(error: Error) -> Error {
+    if error.code == Code::GROUP_NOT_EMPTY {
+        return Error { kind: Kind::NotFound, code: Code::GROUP_UNKNOWN_MEMBER, ..error };
+    }
+    error
 }
 
 pub(super) async fn describe_group(
@@ -137,5 +145,17 @@ fn lag_to_wire(lag: Lag) -> v1::GroupLag {
         end_offset: range.ok().map(|(_, end)| end),
         records,
         oldest_ms,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reset_of_a_running_group_keeps_its_released_code() {
+        let error = reset_error(Error::new(Kind::Conflict, Code::GROUP_NOT_EMPTY, "stop them"));
+        assert_eq!((error.kind, error.code), (Kind::NotFound, Code::GROUP_UNKNOWN_MEMBER));
+        assert_eq!(error.detail, "stop them");
     }
 }
