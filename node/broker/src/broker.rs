@@ -176,7 +176,7 @@ impl Broker {
         let auth = Authenticator::new(&node, start.access).map_err(StartError::Access)?;
         let topics = Arc::new(Topics::new(&node));
         let log = Log::new(&node, &topics);
-        let queues = Queues::new(&node, &topics, &events);
+        let queues = Queues::new(&node, &topics, &events, kontiki_access::readable_subjects);
         let groups = Groups::new(&node, &log);
         let stores = kontiki_events::Events::new(&node, &topics);
         let lookups = Lookups::new(&node, &groups);

@@ -191,6 +191,8 @@ impl FeatureLevel {
     pub const STANDBY: Self = Self(9);
     /// Access rules can grant the permission `browse`.
     pub const BROWSING: Self = Self(9);
+    /// The feature level from which the filters of queues decode values and can search for text.
+    pub const DECODING_FILTERS: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

@@ -91,7 +91,7 @@ pub use self::machine::Queues;
 pub use self::message::Message;
 pub use self::redrive::{
     RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
-    limits as redrive_limits,
+    RedriveUser, limits as redrive_limits,
 };
 pub use self::reply::{EnqueueReply, Grant, Reply, SettleOutcome};
 pub use self::state::{Counts, Demand, QueueState, Reservation, Totals, TrackingState};

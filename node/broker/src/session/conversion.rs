@@ -1,12 +1,13 @@
 //! Converts, decodes and encodes values for clients that have no schema library.
 
-use kontiki_access::{Kind, Right};
+use kontiki_access::{ADMINISTRATOR, Kind, Right};
 use kontiki_schemas::Selector;
 use kontiki_schemas::reading::{Target, ValueReader};
 use kontiki_schemas::writing::{DestinationSchema, Part};
 use kontiki_shards::filters::ScanFilter;
 use kontiki_shards::{Error, NameFilter};
 use kontiki_state::filter::FilterText;
+use kontiki_state::queue::RedriveUser;
 
 use super::caller::Caller;
 use crate::counters::Verb;
@@ -32,6 +33,18 @@ impl Session {
 
     pub(super) fn readable_subjects(&self) -> NameFilter {
         self.caller.visible(Right::Read, &[Kind::Subject])
+    }
+
+    /// Returns the identity from which a queue's leader derives the same readable subjects.
+    pub(super) fn redrive_user(&self) -> RedriveUser {
+        let client = self.client();
+        // Without authentication, a client has all permissions but no role.
+        let roles = if client.may_do_everything() {
+            vec![ADMINISTRATOR.to_owned()]
+        } else {
+            client.roles().to_vec()
+        };
+        RedriveUser { name: client.principal().name().to_owned(), roles }
     }
 
     /// Compiles a filter and a search text for messages that the client has read from `source`.

@@ -16,7 +16,8 @@ impl Session {
     pub async fn scan_queue(&self, scan: QueueScan) -> Result<ScanPage, Error> {
         let call = self.caller.start(Verb::ScanQueue, &scan.queue)?;
         let (node, queues) = (&self.services.node, &self.services.queues);
-        call.finish(Box::pin(inspection::scan(node, queues, &scan)).await)
+        let step = Box::pin(inspection::scan(node, queues, &scan, self.readable_subjects()));
+        call.finish(step.await)
     }
 
     /// Counts messages by dead-letter reason and origin. One call examines a bounded part of the
@@ -27,7 +28,8 @@ impl Session {
     pub async fn summarize_queue(&self, scan: QueueScan) -> Result<SummaryPage, Error> {
         let call = self.caller.start(Verb::SummarizeQueue, &scan.queue)?;
         let (node, queues) = (&self.services.node, &self.services.queues);
-        let mut page = call.finish(Box::pin(inspection::summarize(node, queues, &scan)).await)?;
+        let step = Box::pin(inspection::summarize(node, queues, &scan, self.readable_subjects()));
+        let mut page = call.finish(step.await)?;
         for group in &mut page.groups {
             if self.caller.redact_name(Kind::Queue, &mut group.origin) {
                 group.disable_filter();

@@ -343,7 +343,7 @@ impl Session {
     /// The queue does not exist, the request is invalid, or the leader does not respond in time.
     pub async fn start_redrive(&self, mut redrive: Redrive) -> Result<u64, Error> {
         let call = self.authorize_redrive(&mut redrive).await?;
-        let result = self.services.queues.start_redrive(redrive).await;
+        let result = self.services.queues.start_redrive(redrive, self.redrive_user()).await;
         call.finish(result)
     }
 
@@ -356,7 +356,8 @@ impl Session {
         let queue = redrive.queue.clone();
         let session = self.clone();
         let redact = move |task: &mut Task| session.redact_task(&queue, task);
-        call.finish(self.services.queues.redrive(redrive, Box::new(redact)).await)
+        let user = self.redrive_user();
+        call.finish(self.services.queues.redrive(redrive, user, Box::new(redact)).await)
     }
 
     /// Returns the running and the most recently finished redrives of a queue.

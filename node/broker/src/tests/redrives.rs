@@ -1,5 +1,6 @@
 //! Redrives: background tasks of a queue that outlive the client that started them.
 
+mod decoding;
 mod origins;
 mod waiting;
 

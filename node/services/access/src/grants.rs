@@ -46,6 +46,13 @@ pub fn readable_topics(access: &Access, user: &str, roles: &[String]) -> NameFil
     NameFilter::matching(move |topic| grants.allow(Right::Read, Kind::Topic, topic))
 }
 
+/// Returns a filter for the schema subjects that a user with these roles may read.
+#[must_use]
+pub fn readable_subjects(access: &Access, user: &str, roles: &[String]) -> NameFilter {
+    let grants = Grants::of(access, user, roles);
+    NameFilter::matching(move |subject| grants.allow(Right::Read, Kind::Subject, subject))
+}
+
 /// Whether a rule applies to a user with these roles.
 pub(crate) fn applies_to(rule: &Rule, name: &str, roles: &[String]) -> bool {
     match &rule.subject {

@@ -58,7 +58,7 @@ pub use self::audit::{AUDIT_TARGET, AuditEvent};
 pub use self::authenticator::{AuthenticatedClient, Authenticator, Credentials};
 pub use self::client::{Client, Principal};
 pub use self::explain::{Basis, Decision, UserAccess};
-pub use self::grants::readable_topics;
+pub use self::grants::{readable_subjects, readable_topics};
 pub use self::kafka_admin::{ANONYMOUS, SaltedPassword, ScramChange, ScramUser};
 pub use self::options::Options;
 pub use self::password::{is_rabbitmq_hash_of, parse_imported, rabbitmq_hash};

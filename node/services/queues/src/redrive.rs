@@ -8,13 +8,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_shards::filters::ScanFilter;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::call;
-use kontiki_shards::{Backoff, Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Backoff, Code, Error, Kind, NameFilter, Node, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
 pub use kontiki_state::filter::Language;
-use kontiki_state::queue::{Command, RedriveSpec, RedriveTask, Reply};
+use kontiki_state::queue::{Command, RedriveSpec, RedriveTask, RedriveUser, Reply};
 pub use kontiki_state::queue::{RedriveProgress as Progress, RedriveStatus as Status};
 
 use crate::lookup::{queue_error, unexpected_reply};
@@ -101,11 +102,16 @@ pub struct RedriveHandle {
 
 impl Queues {
     /// Starts a redrive of the messages that are in a queue now. Returns the redrive's number.
+    /// Its filter decodes with the schemas that `user` may read.
     ///
     /// # Errors
     /// Unknown source or target queue, invalid filter, reserved header name, another redrive of the
     /// queue is still running, or no leader in time.
-    pub async fn start_redrive(self: &Arc<Self>, mut redrive: Redrive) -> Result<u64, Error> {
+    pub async fn start_redrive(
+        self: &Arc<Self>,
+        mut redrive: Redrive,
+        user: RedriveUser,
+    ) -> Result<u64, Error> {
         let (location, _) = self.queue(&redrive.queue)?;
         if !redrive.target.is_empty() {
             self.queue(&redrive.target)?;
@@ -116,7 +122,10 @@ impl Queues {
         }
         redrive.before.take_if(|_| !self.node.supports(FeatureLevel::REDRIVE_WAITS));
         let name = redrive.queue.clone();
-        let command = Command::StartRedrive { queue: location.partition, spec: spec(redrive)? };
+        let command = Command::StartRedrive {
+            queue: location.partition,
+            spec: spec(&self.node, redrive, user)?,
+        };
         self.propose_redrive(&name, location, command).await.map(|(number, _)| number)
     }
 
@@ -175,10 +184,11 @@ impl Queues {
     pub async fn redrive(
         self: &Arc<Self>,
         redrive: Redrive,
+        user: RedriveUser,
         redact: Redaction,
     ) -> Result<RedriveHandle, Error> {
         let queue = redrive.queue.clone();
-        let number = self.start_redrive(redrive).await?;
+        let number = self.start_redrive(redrive, user).await?;
         Ok(RedriveHandle { queues: Arc::clone(self), queue, number, last_progress: None, redact })
     }
 
@@ -244,18 +254,17 @@ impl RedriveHandle {
     }
 }
 
-fn spec(redrive: Redrive) -> Result<RedriveSpec, Error> {
+fn spec(node: &Node, redrive: Redrive, user: RedriveUser) -> Result<RedriveSpec, Error> {
     let Redrive { target, filter, filter_kind, per_second, max, dry_run, .. } = redrive;
-    let Redrive { set_headers, remove_headers, before, .. } = redrive;
+    let Redrive { queue, set_headers, remove_headers, before, .. } = redrive;
     let filter = (!filter.is_empty()).then(|| {
         let kind = filter_kind.unwrap_or(Language::Cel);
         FilterText { language: kind, text: filter }
     });
-    if let Some(filter) = &filter {
-        kontiki_shards::filters::compile_for_scan(filter).map_err(|error| {
-            Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("filter: {error}"))
-        })?;
-    }
+    let decodes = match &filter {
+        Some(filter) => ScanFilter::of_queue(node, &queue, filter, NameFilter::all())?.decodes(),
+        None => false,
+    };
     let invalid =
         |field: &str, name: &String, expected: &str| Err(Error::invalid(field, name, expected));
     for (name, _) in &set_headers {
@@ -280,6 +289,7 @@ fn spec(redrive: Redrive) -> Result<RedriveSpec, Error> {
         set_headers: set_headers.collect(),
         remove_headers,
         before,
+        user: decodes.then(|| Box::new(user)),
     })
 }
 

@@ -12,7 +12,7 @@ use kontiki_records::Header;
 use kontiki_shards::filters::{NamedHeaders, ScanFilter, YieldBudget};
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::{Validation, without_index};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, NameFilter};
 use kontiki_state::queue::{
     Command, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
     Reply, read as rows, redrive_limits as limits,
@@ -109,6 +109,26 @@ fn empty_step(redrive: u64, task: &RedriveTask) -> RedriveStep {
     }
 }
 
+/// Compiles a redrive's filter, with the schemas that its user may read.
+async fn compile_filter(
+    queues: &Queues,
+    queue: &str,
+    spec: &RedriveSpec,
+) -> Result<Option<ScanFilter>, Error> {
+    let Some(filter) = &spec.filter else { return Ok(None) };
+    let node = &queues.node;
+    let subjects = match &spec.user {
+        Some(user) => {
+            // With stale rules or schemas, the redrive would skip matching messages.
+            node.ensure_current_catalog(node.default_deadline()).await?;
+            let access = node.catalog.read(|catalog| Arc::clone(catalog.access()));
+            (queues.readable_subjects)(&access, &user.name, &user.roles)
+        }
+        None => NameFilter::matching(|_| false),
+    };
+    ScanFilter::new(node, queue, Some(filter), None, subjects).map(Some)
+}
+
 async fn next_step(
     queues: &Arc<Queues>,
     shard: &Shard,
@@ -120,8 +140,7 @@ async fn next_step(
         let cause = cause.chars().take(limits::FAILURE_BYTES_MAX / 4).collect();
         Ok(RedriveStep { failure: Some(cause), ..empty_step(redrive, task) })
     };
-    let compile = |text| ScanFilter::of_queue(&queues.node, name, text);
-    let filter = match task.spec.filter.as_ref().map(compile).transpose() {
+    let filter = match Box::pin(compile_filter(queues, name, &task.spec)).await {
         Ok(filter) => filter,
         Err(error) if error.kind == Kind::Invalid => return failed(error.detail),
         Err(error) => return Err(error),

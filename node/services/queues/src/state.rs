@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_raft::Shard;
-use kontiki_shards::{Error, Node, PartitionLocation, QueueEvents};
+use kontiki_shards::{Error, NameFilter, Node, PartitionLocation, QueueEvents};
+use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Routes, RoutingChange};
 use kontiki_state::queue::{self, ConsumerWakeup, QueueSettings};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
@@ -29,10 +30,14 @@ use crate::trend::Trends;
 use crate::waiter::Dispatchers;
 use crate::writer::Writer;
 
+/// Returns the schema subjects that a user with these roles may read.
+type ReadableSubjects = fn(&Access, &str, &[String]) -> NameFilter;
+
 /// The queues and exchanges of a cluster, as seen from one node.
 pub struct Queues {
     pub(crate) node: Arc<Node>,
     pub(crate) topics: Arc<Topics>,
+    pub(crate) readable_subjects: ReadableSubjects,
     pub(crate) exchanges: Arc<CompiledRoutes>,
     pub(crate) timers: Arc<QueueTimers>,
     pub(crate) prepared: Arc<PreparedLeases>,
@@ -132,7 +137,12 @@ impl QueueEvents for Events {
 impl Queues {
     /// Creates the queue service of a node whose replicas report to `events`.
     #[must_use]
-    pub fn new(node: &Arc<Node>, topics: &Arc<Topics>, events: &Events) -> Arc<Self> {
+    pub fn new(
+        node: &Arc<Node>,
+        topics: &Arc<Topics>,
+        events: &Events,
+        readable_subjects: ReadableSubjects,
+    ) -> Arc<Self> {
         Arc::new(Self {
             exchanges: Arc::clone(&events.exchanges),
             timers: Arc::clone(&events.timers),
@@ -152,6 +162,7 @@ impl Queues {
             trends: Arc::clone(&events.trends),
             node: Arc::clone(node),
             topics: Arc::clone(topics),
+            readable_subjects,
         })
     }
 

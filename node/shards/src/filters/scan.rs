@@ -2,6 +2,7 @@
 //! schemas.
 
 use kontiki_filter::{Evaluation, Filter, Headers, Message, Meta};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
 
 use super::compile_for_scan;
@@ -37,13 +38,29 @@ impl ScanFilter {
         Ok(Self { filters, decoder: Some(decoder) })
     }
 
-    /// Compiles the filter of a queue. It uses all schemas: a redrive outlives its session,
-    /// and must select the messages that a scan has shown.
+    /// Compiles the filter of a queue's scan or new redrive. A redrive must select the messages
+    /// that a scan has shown, so neither decodes while an older node can become the leader.
     ///
     /// # Errors
-    /// As [`new`](Self::new).
-    pub fn of_queue(node: &Node, queue: &str, filter: &FilterText) -> Result<Self, Error> {
-        Self::new(node, queue, Some(filter), None, NameFilter::all())
+    /// As [`new`](Self::new); or the feature level is too low for `search()`.
+    pub fn of_queue(
+        node: &Node,
+        queue: &str,
+        filter: &FilterText,
+        subjects: NameFilter,
+    ) -> Result<Self, Error> {
+        let Self { filters, decoder } = Self::new(node, queue, Some(filter), None, subjects)?;
+        let level = FeatureLevel::DECODING_FILTERS;
+        if filters.iter().any(Filter::has_search) {
+            node.require_level(level, "a text search in a queue")?;
+        }
+        Ok(Self { filters, decoder: decoder.filter(|_| node.supports(level)) })
+    }
+
+    /// Whether the result can depend on schemas.
+    #[must_use]
+    pub fn decodes(&self) -> bool {
+        self.decoder.is_some() && self.filters.iter().any(Filter::reads_body)
     }
 
     /// Returns a key as JSON, if it names its schema, and adds the work to `steps`.

@@ -53,6 +53,22 @@ pub struct RedriveSpec {
     /// [`REDRIVE_WAITS`](crate::level::FeatureLevel::REDRIVE_WAITS).
     #[n(7)]
     pub before: Option<u64>,
+    /// The filter decodes with the schemas that this user may read; `None`: it sees stored bytes.
+    /// Requires the feature level
+    /// [`DECODING_FILTERS`](crate::level::FeatureLevel::DECODING_FILTERS).
+    #[n(8)]
+    pub user: Option<Box<RedriveUser>>,
+}
+
+/// The user who started a redrive. It is stored because a redrive outlives its session.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct RedriveUser {
+    /// The user's name.
+    #[n(0)]
+    pub name: String,
+    /// The user's roles at the start, including those of a token.
+    #[n(1)]
+    pub roles: Vec<String>,
 }
 
 /// The status of a redrive.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_shards::{Error, Node};
+use kontiki_shards::{Error, NameFilter, Node};
 
 use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner, size};
 use crate::{DeliveryState, MESSAGES_MAX, Message, Queues};
@@ -23,7 +23,7 @@ pub struct ScanPage {
 }
 
 /// Runs one step of a scan. Its messages fit in `broker.queues.receive_bytes_max`, unless there is
-/// only one.
+/// only one. The filter decodes with the schemas of `subjects`.
 ///
 /// # Errors
 /// Unknown queue, invalid filter, `max` out of range, or no leader in time.
@@ -31,6 +31,7 @@ pub async fn scan(
     node: &Node,
     queues: &Arc<Queues>,
     request: &QueueScan,
+    subjects: NameFilter,
 ) -> Result<ScanPage, Error> {
     let max = request.max as usize;
     if !(1..=MESSAGES_MAX).contains(&max) {
@@ -48,7 +49,8 @@ pub async fn scan(
         }
         fits
     };
-    let progress = Scanner::new(queues, request)?.run(wanted.min(PAGE_MESSAGES), accept).await?;
+    let progress =
+        Scanner::new(queues, request, subjects)?.run(wanted.min(PAGE_MESSAGES), accept).await?;
     let Progress { scanned, filter_errors, next } = progress;
     Ok(ScanPage { messages, scanned, filter_errors, next })
 }

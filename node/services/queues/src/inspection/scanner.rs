@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_filter::Evaluation;
-use kontiki_shards::Error;
 use kontiki_shards::filters::{ScanFilter, YieldBudget};
+use kontiki_shards::{Error, NameFilter};
 use kontiki_state::filter::FilterText;
 use tokio::time::Instant;
 
@@ -62,12 +62,16 @@ pub(crate) struct Scanner<'a> {
 }
 
 impl<'a> Scanner<'a> {
-    /// Compiles the request's filter.
-    pub(crate) fn new(queues: &'a Arc<Queues>, request: &'a QueueScan) -> Result<Self, Error> {
+    /// Compiles the request's filter, which decodes with the schemas of `subjects`.
+    pub(crate) fn new(
+        queues: &'a Arc<Queues>,
+        request: &'a QueueScan,
+        subjects: NameFilter,
+    ) -> Result<Self, Error> {
         let compile = || {
             let language = request.filter_kind.unwrap_or(Language::Cel);
             let filter = FilterText { language, text: request.filter.clone() };
-            ScanFilter::of_queue(&queues.node, &request.queue, &filter)
+            ScanFilter::of_queue(&queues.node, &request.queue, &filter, subjects)
         };
         let filter = (!request.filter.is_empty()).then(compile).transpose()?;
         Ok(Self { queues, request, filter, turn: YieldBudget::default(), steps: 0, bytes: 0 })

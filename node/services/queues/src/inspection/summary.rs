@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_shards::{Error, Node};
+use kontiki_shards::{Error, NameFilter, Node};
 use kontiki_state::catalog::FeatureLevel;
 
 use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner};
@@ -58,7 +58,7 @@ pub struct SummaryPage {
     pub next: Option<u64>,
 }
 
-/// Runs one step of a summary.
+/// Runs one step of a summary. The filter decodes with the schemas of `subjects`.
 ///
 /// # Errors
 /// Unknown queue, a filter that is invalid or not in CEL, or no leader in time.
@@ -66,6 +66,7 @@ pub async fn summarize(
     node: &Node,
     queues: &Arc<Queues>,
     request: &QueueScan,
+    subjects: NameFilter,
 ) -> Result<SummaryPage, Error> {
     // The filter of a group extends the request's filter, so both need the same language.
     if !request.filter.is_empty() && request.filter_kind.is_some_and(|it| it != Language::Cel) {
@@ -92,7 +93,7 @@ pub async fn summarize(
         group.newest_ms = group.newest_ms.max(message.sent_ms);
         true
     };
-    let progress = Scanner::new(queues, request)?.run(PAGE_MESSAGES, accept).await?;
+    let progress = Scanner::new(queues, request, subjects)?.run(PAGE_MESSAGES, accept).await?;
     let Progress { scanned, filter_errors, next } = progress;
     let mut groups: Vec<MessageGroup> = groups.into_values().collect();
     groups.sort_by_key(|group| std::cmp::Reverse(group.count));

@@ -39,6 +39,7 @@ fn redrive_spec() -> RedriveSpec {
         set_headers: vec![("color".to_owned(), b"red".to_vec().into())],
         remove_headers: vec!["shape".to_owned()],
         before: None,
+        user: None,
     }
 }
 
