@@ -33,6 +33,31 @@ impl Session {
         call.finish(result)
     }
 
+    /// Like [`create_feed`](Self::create_feed), but the feed reads with the permissions of `owner`
+    /// instead of the client's. Without an owner, it reads every matching topic.
+    ///
+    /// # Errors
+    /// As [`create_feed`](Self::create_feed), or the client is not an administrator.
+    pub async fn create_feed_for(
+        &self,
+        create: CreateFeed,
+        owner: Option<FeedOwner>,
+    ) -> Result<(), Error> {
+        let (NewSubscription { name, pattern, .. }, queue) = (&create.subscription, &create.queue);
+        let detail = || {
+            let owner =
+                owner.as_ref().map(|it| format!(" owner={:?} roles={:?}", it.user, it.roles));
+            format!("pattern={pattern:?} queue={queue:?}{}", owner.unwrap_or_default())
+        };
+        let call = self.caller.start_with(Verb::CreateFeed, name, detail)?;
+        let result = if self.client().may_do_everything() {
+            Box::pin(self.services.feeds.create(create, owner)).await
+        } else {
+            Err(self.denied(format_args!("choose the owner of a feed: use the role administrator")))
+        };
+        call.finish(result)
+    }
+
     /// Creates a feed from one topic.
     ///
     /// # Errors

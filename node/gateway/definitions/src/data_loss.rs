@@ -20,15 +20,15 @@ pub(crate) fn of_topic(old: &Overrides, new: &Overrides) -> Vec<String> {
     let changes_segments =
         ["internal.segment.bytes", "segment.bytes", "segment.ms"].iter().any(differs);
     let (old, new) = (&old.effective(), &new.effective());
-    let spares_fewer = !new.compaction_spares_recent
-        || changes_segments
-        || is_lowered(old.compaction_lag_ms_max, new.compaction_lag_ms_max);
+    let spares_fewer = !new.compaction_spares_recent || changes_segments;
     let [(old_ms, old_bytes), (new_ms, new_bytes)] = [old, new].map(|it| {
         let limits = (it.retention_ms, it.retention_bytes);
         if it.cleanup_policy.deletes() { limits } else { (UNLIMITED, UNLIMITED) }
     });
     let compacts_more = !old.cleanup_policy.compacts()
         || new.compaction_lag_ms_min < old.compaction_lag_ms_min
+        || is_lowered(old.compaction_lag_ms_max, new.compaction_lag_ms_max)
+        || new.dirty_ratio_min.0 < old.dirty_ratio_min.0
         || new.delete_retention_ms < old.delete_retention_ms
         || old.compaction_spares_recent && spares_fewer;
     selected([

@@ -63,9 +63,10 @@ definitions! {
     Exchange "exchange" kinds::exchange::Exchange,
     Binding "binding" kinds::binding::Binding,
     Subscription "subscription" kinds::subscription::Subscription<false>,
-    Feed "feed" kinds::subscription::Subscription<true>,
     Role "role" kinds::role::Role,
     Rule "rule" kinds::rule::Rule,
+    // A feed starts to copy at once, so the rules that restrict its owner must exist.
+    Feed "feed" kinds::subscription::Subscription<true>,
 }
 
 impl Definition {

@@ -5,6 +5,7 @@ pub(crate) mod binding;
 pub(crate) mod converter;
 pub(crate) mod exchange;
 mod filter;
+mod owner;
 pub(crate) mod parameter;
 pub(crate) mod queue;
 pub(crate) mod role;

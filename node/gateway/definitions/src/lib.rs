@@ -6,6 +6,9 @@
 //! on a copy of the catalog, so the state machine validates them. [`apply`] makes the calls, which
 //! are authorized and audited like any other.
 //!
+//! The public functions return boxed futures and are never inlined, so that the gRPC gateway, which
+//! has a higher optimization level, does not compile their code.
+//!
 //! * `definition`: an object of any kind; `kinds`: one module for each; `texts`: maps of settings
 //! * `edit`: the steps for one object; `planner`: those for all; `data_loss`: their risks
 
@@ -22,6 +25,7 @@ mod texts;
 #[cfg(test)]
 mod tests;
 
+use futures_util::future::BoxFuture;
 use kontiki_broker::{Error, Kind, Session};
 use kontiki_state::catalog::Catalog;
 use kontiki_storage::blocking;
@@ -31,13 +35,22 @@ use self::edit::Edit;
 pub use self::edit::Report;
 pub use self::planner::{Change, Problem};
 
+/// The changes that definitions need, or else their problems.
+pub type Plan = Result<Vec<Change>, Vec<Problem>>;
+
 /// Returns the definitions of the objects in `scope`.
 ///
 /// # Errors
 /// The client is not an administrator, the scope is invalid, or the catalog is unavailable.
-pub async fn export(session: &Session, scope: &Scope) -> Result<Vec<Definition>, Error> {
-    let catalog = copy(session).await?;
-    blocking::run(|| scope.select(&catalog))
+#[inline(never)]
+pub fn export<'a>(
+    session: &'a Session,
+    scope: &'a Scope,
+) -> BoxFuture<'a, Result<Vec<Definition>, Error>> {
+    Box::pin(async move {
+        let catalog = copy(session).await?;
+        blocking::run(|| scope.select(&catalog))
+    })
 }
 
 /// Returns the changes that make the cluster match `definitions`, which are JSON texts, or else
@@ -45,20 +58,33 @@ pub async fn export(session: &Session, scope: &Scope) -> Result<Vec<Definition>,
 ///
 /// # Errors
 /// As [`export`].
-pub async fn plan(
-    session: &Session,
-    definitions: &[String],
-    prune: Option<&Scope>,
-) -> Result<Result<Vec<Change>, Vec<Problem>>, Error> {
-    let mut catalog = copy(session).await?;
-    blocking::run(|| planner::run(session, &mut catalog, definitions, prune))
+#[inline(never)]
+pub fn plan<'a>(
+    session: &'a Session,
+    definitions: &'a [String],
+    prune: Option<&'a Scope>,
+) -> BoxFuture<'a, Result<Plan, Error>> {
+    Box::pin(async move {
+        let mut catalog = copy(session).await?;
+        blocking::run(|| planner::run(session, &mut catalog, definitions, prune))
+    })
 }
 
 /// Makes one object match its definition, or deletes it. Repeating the call changes nothing.
 ///
 /// # Errors
 /// As [`export`]; or the change is refused, or can drop data although that is not allowed.
-pub async fn apply(
+#[inline(never)]
+pub fn apply<'a>(
+    session: &'a Session,
+    definition: &'a str,
+    is_deletion: bool,
+    allows_data_loss: bool,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(run_edit(session, definition, is_deletion, allows_data_loss))
+}
+
+async fn run_edit(
     session: &Session,
     definition: &str,
     is_deletion: bool,

@@ -1,6 +1,9 @@
 //! Plans and applies definitions on nodes in memory. `tests/protocols/definitions.py` covers the
 //! command line, and the objects that third-party clients create.
 
+mod feeds;
+mod policies;
+
 use kontiki_broker::access::Credentials;
 use kontiki_broker::schemas::{ConfigChange, Mode};
 use kontiki_broker::testing::{self, AuditFile, Disk, TestNode};
@@ -82,10 +85,12 @@ async fn a_mistake_is_found_before_any_change() {
         (&empty, "{ name = 'spare' }", "{ name = 'orders' }", "name", "belongs to a topic"),
         (&empty, "to_exchange = 'hash'", "to_exchange = 'x'", "to_exchange", "does not exist"),
         (&empty, "body.total > 1", "body.total >", "filter", "feed large"),
+        (&empty, "user = 'ann'", "user = ''", "owner", "1 to 255 bytes"),
+        (&empty, "label = 'one'", "owner.user = 'ann'", "owner", "with a pattern"),
         (&empty, "body.late", "body.", "filter", "binding"),
         (&empty, "'^a'", "'('", "", "feed large"),
         (&empty, "schema_subject = 'order'", "schema_subject = 'x'", "", "topic orders"),
-        (&empty, r#""type":"long""#, r#""type":"string""#, "text", "incompatible with version 1"),
+        (&empty, r#""type":"long""#, r#""type":"string""#, "text", "read data of version 1"),
         (&empty, "version = 2\n", "version = 3\n", "version", "must be 2"),
         (&empty, "patch = '[]'", "patch = '{'", "patch", "converter"),
         (&empty, "max-length", "max-size", "value", "policy"),
@@ -152,7 +157,10 @@ async fn a_setting_can_drop_data_through_the_others() {
     let session = start().await;
     let spares = "settings = { cleanup_policy = 'compact', compaction_spares_recent = true }";
     let exchange = "settings.dead_letter_exchange = 'x'";
+    let compacts = "settings.cleanup_policy = 'compact'";
     let cases = [
+        ("topic", compacts, "", "settings.dirty_ratio_min = 0.1"),
+        ("topic", compacts, "", "settings.compaction_lag_ms_max = '1h'"),
         ("topic", spares, "", "kafka_configs.'segment.ms' = 1"),
         ("queue", exchange, "settings.'label.kontiki.dead-letter-at-least-once' = true", ""),
         ("queue", "settings.attempts_max = 3", "settings.attempts_counted = 'failures'", ""),

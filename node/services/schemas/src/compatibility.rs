@@ -6,8 +6,8 @@ use kontiki_formats::{Incompatibility, Schema};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::schemas::{Compatibility, Guid, Registry, Selector, Version};
 
-use crate::Schemas;
 use crate::compile::invalid;
+use crate::source::Source;
 
 /// Maximum number of incompatibilities in an error message.
 const SHOWN_MAX: usize = 10;
@@ -50,7 +50,7 @@ impl Comparison {
     }
 
     /// Returns the incompatibilities with the newest version that has any. Call it on a worker.
-    pub(crate) fn run(&self, schemas: &Schemas, new: &Schema) -> Result<Vec<String>, Error> {
+    pub(crate) fn run(&self, schemas: &dyn Source, new: &Schema) -> Result<Vec<String>, Error> {
         if let Some(reason) = schemas.obstacle(&self.subject, new) {
             return Ok(vec![reason]);
         }
@@ -61,7 +61,7 @@ impl Comparison {
             Compatibility::Full | Compatibility::FullTransitive => (true, true),
         };
         for (index, (number, guid)) in self.versions.iter().enumerate() {
-            let old = match schemas.compiled(*guid) {
+            let old = match schemas.parsed(*guid) {
                 // The version was just deleted permanently.
                 Err(error) if error.code == Code::SCHEMA_NOT_FOUND => continue,
                 old => old?,
@@ -103,7 +103,7 @@ impl Comparison {
     /// Like [`run`](Self::run), but incompatibilities are an error.
     pub(crate) fn require(
         &self,
-        schemas: &Schemas,
+        schemas: &dyn Source,
         subject: &str,
         new: &Schema,
     ) -> Result<(), Error> {

@@ -43,22 +43,6 @@ impl Schemas {
         self.on_worker(deadline, check).await
     }
 
-    /// Whether a topic or queue requires the subject.
-    pub(crate) fn is_validated(&self, subject: &str) -> bool {
-        self.node.catalog.read(|catalog| {
-            catalog.active_topics().any(|topic| topic.schema_subject() == Some(subject))
-        })
-    }
-
-    /// Returns the reason why a subject's destinations would refuse every value of a new schema.
-    pub(crate) fn obstacle(&self, subject: &str, new: &Schema) -> Option<String> {
-        let obstacle = new.obstacle().filter(|_| self.is_validated(subject))?;
-        Some(format!(
-            "a topic or queue validates with subject {subject:?}, but the schema cannot be \
-             enforced: {obstacle}; simplify the schema, or remove the setting schema_subject"
-        ))
-    }
-
     /// Checks that every node can parse a schema.
     pub(crate) fn check_portable(&self, schema: &Schema) -> Result<(), Error> {
         let needed = FeatureLevel::ANY_JSON_SCHEMA;

@@ -6,6 +6,7 @@
 //!
 //! * `request`: requests and results; `read`: lookups and lists; `context`: ids in contexts
 //! * `register`: registers, checks and finds schemas; `compatibility`: compares them
+//! * `source`: the state that a comparison reads
 //! * `matching`: finds the version that has a schema; [`contract`]: metadata and rule sets
 //! * `change`: deletions, settings and converters; `proposal`: conditional proposals
 //! * `compile`: parses schemas; `view`: subjects for the data path; `cache`: keeps both
@@ -31,6 +32,7 @@ pub mod reading;
 mod register;
 mod request;
 pub mod scanning;
+mod source;
 mod validation;
 mod view;
 pub mod writing;
@@ -47,6 +49,7 @@ use tokio::sync::Semaphore;
 
 use self::cache::Cache;
 pub use self::compile::compile_in;
+pub use self::register::check_in;
 pub use self::request::{
     ConfigChange, Definition, Registration, SchemaInfo, SchemaKey, Scope, SubjectSummary, Subjects,
     Version,

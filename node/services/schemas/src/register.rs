@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kontiki_formats::Schema;
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::catalog::Reply;
 use kontiki_state::catalog::schemas::{
-    self as stored, Admission, Change, Mode, NewVersion, Selector, check_subject,
+    self as stored, Admission, Change, Config, Mode, NewVersion, Selector, check_subject,
 };
+use kontiki_state::catalog::{Catalog, Reply};
 
 use crate::compatibility::Comparison;
 use crate::compile::{Candidate, invalid, require_parsed};
@@ -182,6 +183,26 @@ impl Schemas {
     }
 }
 
+/// Checks that `schema`, the parsed form of `definition`, could be the next version of a subject.
+/// It can take long, so `catalog` must be a copy.
+///
+/// # Errors
+/// The schema is invalid or incompatible, or the subject's destinations cannot enforce it.
+pub fn check_in(
+    catalog: &Catalog,
+    subject: &str,
+    definition: &stored::Definition,
+    schema: &Schema,
+) -> Result<(), Error> {
+    schema.check_new().map_err(|error| invalid(error.0))?;
+    let registry = catalog.schemas();
+    let rows = Schemas::rows(registry, subject, true).unwrap_or_default();
+    let history = History::new(rows, &Policy::read(registry, subject), false);
+    let inherited = history.policy.apply(&Definition::from_stored(definition), history.latest());
+    let others = history.other_groups(&inherited.metadata);
+    Comparison::new(registry, subject, None, &others)?.require(catalog, subject, schema)
+}
+
 /// The state of a subject on which the metadata and rules of a request depend.
 struct History {
     /// Soft-deleted versions first, then the live ones, each oldest first.
@@ -193,14 +214,18 @@ struct History {
 
 impl History {
     fn read(schemas: &Schemas, subject: &str, with_deleted: bool) -> Self {
-        let (mut rows, configs) = schemas.registry(|registry| {
+        let (rows, configs) = schemas.registry(|registry| {
             let rows = Schemas::rows(registry, subject, true).unwrap_or_default();
             (rows, Policy::read(registry, subject))
         });
+        Self::new(rows, &configs, with_deleted)
+    }
+
+    fn new(mut rows: Vec<Row>, configs: &[Config; 2], with_deleted: bool) -> Self {
         let next = rows.last().map_or(1, |(last, _)| last.number.saturating_add(1));
         rows.retain(|(row, _)| with_deleted || !row.is_deleted);
         rows.sort_by_key(|(row, _)| (!row.is_deleted, row.number));
-        Self { rows, next, policy: Policy::new(&configs) }
+        Self { rows, next, policy: Policy::new(configs) }
     }
 
     /// Returns the schema of the latest live version.

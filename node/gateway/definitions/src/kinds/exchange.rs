@@ -3,7 +3,7 @@
 use kontiki_state::catalog::{self, AlterExchange, Catalog, Command, CreateExchange, ExchangeKind};
 use serde::{Deserialize, Serialize};
 
-use super::{is_default, keep_declaration};
+use super::{DECLARATION, declared, is_default, keep_declaration};
 use crate::edit::{Edit, Object, Refusal, invalid};
 use crate::texts::Texts;
 
@@ -39,6 +39,13 @@ enum Kind {
     ModulusHash,
 }
 
+/// Whether the AMQP gateway sets the alternate exchange from policies. It is then neither exported
+/// nor changed, so that a file cannot revert a later change of a policy.
+fn follows_policies(name: &str, labels: &catalog::Labels) -> bool {
+    (labels.contains_key(DECLARATION) || catalog::Exchange::built_in(name).is_some())
+        && !declared(labels, "arguments")["alternate-exchange"].is_string()
+}
+
 impl Exchange {
     fn of(row: &catalog::Exchange) -> Self {
         let catalog::Exchange { name, kind, alternate, labels, .. } = row.clone();
@@ -52,6 +59,7 @@ impl Exchange {
             ExchangeKind::ModulusHash => (Kind::ModulusHash, None),
         };
         let (internal, auto_delete, delayed) = (row.internal, row.auto_delete, row.delayed);
+        let alternate = alternate.filter(|_| !follows_policies(&name, &labels));
         let labels = Texts(labels);
         Self { name, kind, hash_header, alternate, internal, auto_delete, delayed, labels }
     }
@@ -89,8 +97,15 @@ impl Object for Exchange {
         if self.hash_header.is_some() && self.kind != Kind::ConsistentHash {
             return Err(invalid("hash_header needs the kind consistent-hash"));
         }
-        let mut new = self.clone();
-        let Some(old) = catalog.exchange(&self.name).as_deref().map(Self::of) else {
+        let (mut new, found) = (self.clone(), catalog.exchange(&self.name));
+        if let Some(row) = &found {
+            keep_declaration(&row.labels, &mut new.labels.0);
+        }
+        let keeps_alternate = follows_policies(&new.name, &new.labels.0);
+        if keeps_alternate && new.alternate.is_some() {
+            return Err(invalid("alternate of this AMQP exchange is set by policies: define one"));
+        }
+        let Some(old) = found.as_deref().map(Self::of) else {
             let (mut edit, create) = (Edit::between(None, self, &["name"]), new.request());
             let command = Command::CreateExchange(create.clone());
             edit.step(command, async move |session| session.create_exchange(create).await);
@@ -100,14 +115,14 @@ impl Object for Exchange {
         if let Some(line) = fixed.first() {
             return Err(invalid(format!("{line} is not possible: define a new exchange")));
         }
-        keep_declaration(&old.labels.0, &mut new.labels.0);
         let mut edit = Edit::between(Some(&old), &new, &[]);
         if old.alternate.is_some() && new.alternate != old.alternate {
             edit.report.data_loss.push("messages that match no binding may be dropped".to_owned());
         }
         if old != new {
             let Self { name, alternate, labels: Texts(labels), .. } = new;
-            let alter = AlterExchange { name, alternate, labels };
+            let kept = found.filter(|_| keeps_alternate).and_then(|row| row.alternate.clone());
+            let alter = AlterExchange { name, alternate: alternate.or(kept), labels };
             let command = Command::AlterExchange(alter.clone());
             edit.step(command, async move |session| session.alter_exchange(alter).await);
         }
@@ -133,7 +148,8 @@ impl Object for Exchange {
     }
 
     fn missing_target(&self, catalog: &Catalog) -> Option<String> {
-        let name = self.alternate.as_ref().filter(|name| catalog.exchange(name).is_none())?;
+        let row = catalog.exchange(&self.name)?;
+        let name = row.alternate.as_ref().filter(|name| catalog.exchange(name).is_none())?;
         Some(format!("the alternate exchange {name:?}"))
     }
 }

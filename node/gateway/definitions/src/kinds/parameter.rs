@@ -74,6 +74,18 @@ fn stored(key: &ParameterKey, catalog: &Catalog) -> Option<Value> {
     catalog.parameters().get(key).map(|row| serde_json::from_str(&row.value).unwrap_or_default())
 }
 
+/// Removes the policy that the AMQP gateway last applied from a stream's declaration. It is the
+/// gateway's state, and is neither exported nor changed.
+fn take_policy(key: &ParameterKey, document: &mut Value) -> Option<Value> {
+    document.as_object_mut().filter(|_| key.component == Component::Stream)?.remove("policy")
+}
+
+fn exported(key: &ParameterKey, catalog: &Catalog) -> String {
+    let mut document = stored(key, catalog).unwrap_or_default();
+    take_policy(key, &mut document);
+    document.to_string()
+}
+
 /// Describes the risk of changing a policy, if its virtual host has queues or streams that follow
 /// policies. Even removing one can put a stricter one in effect.
 fn policy_risk(key: &ParameterKey, catalog: &Catalog) -> Option<String> {
@@ -94,7 +106,7 @@ impl Object for Parameter {
                 kind: kind.to_owned(),
                 vhost: row.key.host.clone(),
                 name: row.key.name.clone(),
-                value: stored(&row.key, catalog).unwrap_or_default().to_string(),
+                value: exported(&row.key, catalog),
             })
         };
         COMPONENTS.into_iter().flat_map(of_kind).collect()
@@ -119,11 +131,16 @@ impl Object for Parameter {
         if key.component != Component::Host && !catalog.parameters().has_host(&key.host) {
             return Err(undefined("vhost", &key.host));
         }
-        let (old, new) = (stored(&key, catalog), self.document(key.component)?);
+        let (mut old, mut new) = (stored(&key, catalog), self.document(key.component)?);
+        let policy = old.as_mut().and_then(|old| take_policy(&key, old));
+        take_policy(&key, &mut new);
         let shown = |value: &Value| json!({ "value": value });
         let mut edit = Edit::between(old.as_ref().map(shown).as_ref(), &shown(&new), &[]);
         if old.as_ref() != Some(&new) {
             edit.report.data_loss.extend(policy_risk(&key, catalog));
+            if let Some(policy) = policy {
+                new["policy"] = policy;
+            }
             let parameter = catalog::Parameter { key, value: new.to_string() };
             let command = Command::SetParameter(parameter.clone());
             edit.step(command, async move |session| session.set_parameter(parameter).await);

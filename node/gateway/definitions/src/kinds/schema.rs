@@ -4,7 +4,7 @@ pub(crate) mod comparison;
 
 use std::collections::BTreeSet;
 
-use kontiki_broker::schemas::{self, Mode, Registration, Selector, compile_in};
+use kontiki_broker::schemas::{self, Mode, Registration, Selector, check_in, compile_in};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::catalog::schemas::{
     self as stored, Change, NewVersion, Registry, SchemaFormat, Version,
@@ -165,7 +165,8 @@ impl Schema {
         let (definition, guid, parsed) =
             compile_in(registry, self.definition()?).map_err(at("text"))?;
         let mut edit = Edit::between(None, self, &["subject", "version", "text"]);
-        let fault = comparison::fault(catalog, &self.subject, &parsed, &self.metadata)?;
+        let fault =
+            check_in(catalog, &self.subject, &definition, &parsed).err().map(|it| it.detail);
         if self.id.is_some() {
             // A subject's history need not meet its current compatibility level.
             edit.report.warnings.extend(fault.map(|fault| format!("imported although {fault}")));

@@ -2,10 +2,11 @@
 
 use kontiki_broker::feeds::{CreateFeed, EventFilter, NewFeed};
 use kontiki_broker::subscriptions::{NewSubscription, PatternSyntax, Start};
-use kontiki_state::catalog::{self, Catalog, Command, CreateSubscription, Feed};
+use kontiki_state::catalog::{self, Catalog, Command, CreateSubscription, Feed, FeedOwner};
 use serde::{Deserialize, Serialize};
 
 use super::filter::{self, FilterLanguage, Names, Syntax};
+use super::owner::Owner;
 use super::{find_topic, is_default, is_unmanaged, undefined};
 use crate::edit::{Edit, Object, Refusal, invalid};
 
@@ -37,12 +38,15 @@ pub struct Subscription<const IS_FEED: bool> {
     streams: Names,
     #[serde(default, skip_serializing_if = "is_default")]
     event_types: Names,
+    #[serde(default, skip_serializing_if = "is_default")]
+    owner: Option<Owner>,
 }
 
 impl<const IS_FEED: bool> Subscription<IS_FEED> {
     /// A start offset is not exported, because it would skip records in another cluster.
-    fn of(row: &catalog::Subscription) -> Self {
-        let Feed { queue, events, label, is_exact, .. } = *row.feed.clone().unwrap_or_default();
+    fn of(row: &catalog::Subscription, catalog: &Catalog) -> Self {
+        let Feed { queue, events, label, is_exact, owner, .. } =
+            *row.feed.clone().unwrap_or_default();
         let (filter, filter_language) = filter::exported(row.filter.as_ref());
         let from = match row.start {
             Start::Latest => None,
@@ -62,6 +66,7 @@ impl<const IS_FEED: bool> Subscription<IS_FEED> {
             label,
             streams: Names::of(events.stream),
             event_types: Names::of(events.event_type),
+            owner: owner.map(|it| Owner::of(it, catalog)),
         }
     }
 
@@ -78,6 +83,18 @@ impl<const IS_FEED: bool> Subscription<IS_FEED> {
         }
     }
 
+    /// An omitted owner is kept, so that replacing a feed does not widen what it reads.
+    fn owner(&self, catalog: &Catalog) -> Result<Option<FeedOwner>, Refusal> {
+        let row = catalog.subscription_named(&self.name);
+        let current = row.and_then(|row| row.feed.as_ref()?.owner.as_ref());
+        match (&self.owner, IS_FEED && self.store.is_none()) {
+            (Some(owner), true) => owner.stored(current, catalog).map(Some),
+            (Some(_), false) => Err(invalid("owner needs a [[feed]] with a pattern")),
+            (None, true) => Ok(current.cloned()),
+            (None, false) => Ok(None),
+        }
+    }
+
     fn feed(&self, catalog: &Catalog) -> Result<Option<Box<Feed>>, Refusal> {
         let (stream, event_type) = (self.streams.stored(), self.event_types.stored());
         let feed = Feed {
@@ -85,6 +102,7 @@ impl<const IS_FEED: bool> Subscription<IS_FEED> {
             events: EventFilter { stream, event_type, include_system: self.system_events },
             label: self.label.clone(),
             is_exact: self.store.is_some(),
+            owner: self.owner(catalog)?,
             ..Feed::default()
         };
         if !IS_FEED {
@@ -133,9 +151,9 @@ fn create(edit: &mut Edit, create: CreateSubscription) {
             let feed = NewFeed { name, topic, queue, start_offset: 0, events, label };
             session.create_topic_feed(feed).await
         }
-        Some(Feed { queue, events, .. }) => {
+        Some(Feed { queue, events, owner, .. }) => {
             let feed = CreateFeed { subscription: new, queue, start_offset: None, events };
-            session.create_feed(feed).await
+            session.create_feed_for(feed, owner).await
         }
     });
 }
@@ -154,7 +172,8 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
             found.is_some_and(|row| row.queue.is_some() && !is_unmanaged(row))
         };
         let rows = catalog.subscriptions_after("").filter(|row| row.feed.is_some() == IS_FEED);
-        rows.filter(|row| row.feed.as_deref().is_none_or(has_queue)).map(Self::of).collect()
+        let rows = rows.filter(|row| row.feed.as_deref().is_none_or(has_queue));
+        rows.map(|row| Self::of(row, catalog)).collect()
     }
 
     fn name(&self) -> String {
@@ -163,7 +182,8 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
 
     fn edit(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
         let command = self.command(catalog)?;
-        let Some(old) = catalog.subscription_named(&self.name).map(Self::of) else {
+        let found = catalog.subscription_named(&self.name);
+        let Some(old) = found.map(|row| Self::of(row, catalog)) else {
             let mut edit = Edit::between(None, self, &["name"]);
             create(&mut edit, command);
             return Ok(edit);
@@ -176,6 +196,7 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
         let syntax = self.syntax.filter(|syntax| *syntax != Syntax::Nats);
         let mut new = Self { from: old.from.clone(), syntax, ..self.clone() };
         (new.filter, new.filter_language) = filter::exported(command.filter.as_ref());
+        new.owner = self.owner(catalog)?.map(|it| Owner::of(it, catalog));
         let (mut edit, name) = (Edit::between(Some(&old), &new, &[]), self.name());
         let label = std::mem::replace(&mut new.label, old.label.clone());
         if old != new {
@@ -198,5 +219,9 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
             delete(&mut edit, self.name(), "its positions are deleted");
         }
         Ok(edit)
+    }
+
+    fn missing_target(&self, catalog: &Catalog) -> Option<String> {
+        self.owner.as_ref()?.missing(catalog)
     }
 }

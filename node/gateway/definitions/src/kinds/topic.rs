@@ -1,5 +1,7 @@
 //! Topics, including event stores.
 
+use kontiki_amqp::topology::stream_settings;
+use kontiki_broker::ParameterKey;
 use kontiki_broker::topics::{NewTopic, is_internal_topic, settings};
 use kontiki_kafka::check_stored_config;
 use kontiki_state::catalog::{self, AlterTopic, Catalog, Command, CreateTopic, FeatureLevel};
@@ -66,8 +68,32 @@ fn in_sync_max(catalog: &Catalog) -> u32 {
     u32::try_from(if can_wait { replicas } else { replicas / 2 + 1 }).unwrap_or(u32::MAX)
 }
 
+/// Returns the explicit settings, with a stream's declared values in place of those that a RabbitMQ
+/// policy has set. A file with the latter would revert a later change of the policy.
+fn without_policy(row: &catalog::Topic, catalog: &Catalog) -> Map {
+    let mut all = explicit(&row.overrides);
+    let key = ParameterKey::of_stream(&row.name);
+    let stream = catalog.parameters().get(&key).and_then(|it| stream_settings(&it.value));
+    let [applied, mut declared] = stream.unwrap_or_default();
+    for (name, value) in applied {
+        if all.get(&name) == Some(&value) {
+            all.remove(&name);
+            all.extend(declared.remove_entry(&name));
+        }
+    }
+    all
+}
+
+/// Returns the settings to store. Those that `wanted` leaves as exported keep a policy's value.
+fn with_policy(mut wanted: Map, row: &catalog::Topic, catalog: &Catalog) -> Map {
+    let (exported, mut kept) = (without_policy(row, catalog), explicit(&row.overrides));
+    kept.retain(|name, _| wanted.get(name) == exported.get(name));
+    wanted.extend(kept);
+    wanted
+}
+
 impl Topic {
-    fn of(row: &catalog::Topic) -> Self {
+    fn of(row: &catalog::Topic, catalog: &Catalog) -> Self {
         let effective = settings::show(&row.settings());
         // A stored config is obsolete once its setting was changed through another protocol.
         let configs = row.overrides.kafka_configs.iter().filter_map(|(name, value)| {
@@ -79,7 +105,7 @@ impl Topic {
         Self {
             name: row.name.clone(),
             partitions: u32::try_from(row.partitions.len()).ok(),
-            settings: Texts::with_units(explicit(&row.overrides)),
+            settings: Texts::with_units(without_policy(row, catalog)),
             kafka_configs: Texts(configs.collect()),
         }
     }
@@ -118,7 +144,7 @@ impl Topic {
 impl Object for Topic {
     fn all(catalog: &Catalog) -> Vec<Self> {
         let rows = catalog.active_topics().filter(|row| row.queue.is_none() && !is_unmanaged(row));
-        rows.filter(|row| !is_internal_topic(&row.name)).map(Self::of).collect()
+        rows.filter(|row| !is_internal_topic(&row.name)).map(|row| Self::of(row, catalog)).collect()
     }
 
     fn name(&self) -> String {
@@ -133,13 +159,19 @@ impl Object for Topic {
         if found.is_some_and(is_unmanaged) {
             return Err(invalid("it is a mirror, whose link sets its settings: promote it first"));
         }
-        let overrides = parse(&self.settings.0)?;
+        let mut overrides = parse(&self.settings.0)?;
+        if let Some(row) = found {
+            overrides = parse(&with_policy(explicit(&overrides), row, catalog))?;
+        }
         let effective = settings::show(&overrides.effective());
         for (name, value) in &self.kafka_configs.0 {
             check_stored_config(name, value, &effective, in_sync_max(catalog))
                 .map_err(|it| invalid(it).at(name))?;
         }
-        let old = found.map(Self::of);
+        let old = found.map(|row| Self {
+            settings: Texts::with_units(explicit(&row.overrides)),
+            ..Self::of(row, catalog)
+        });
         let total = self.partitions.or(old.as_ref().and_then(|old| old.partitions)).unwrap_or(1);
         let settings = Texts::with_units(explicit(&overrides));
         let new = Self { partitions: Some(total), settings, ..self.clone() };

@@ -1,0 +1,46 @@
+//! The values that RabbitMQ policies set on streams and exchanges.
+
+use kontiki_amqp::topology::VirtualHost;
+
+use super::*;
+
+const OBJECTS: &str = r#"
+topic = [{ name = 'log', settings.retention_ms = -1 }]
+exchange = [{ name = 'in', kind = 'fanout', labels.'amqp.declared' = '{"type":"fanout"}' }]
+parameter = [{ kind = 'stream', vhost = '/', name = 'log', value = '{"kind":"stream"}' }]
+"#;
+
+async fn set_policy(node: &TestNode, definition: Value) {
+    let value = json!({ "pattern": ".*", "definition": definition }).to_string();
+    let policy = json!({ "kind": "policy", "vhost": "/", "name": "p", "value": value });
+    converge(&node.session(), &[json!({ "parameter": policy }).to_string()], None).await;
+    let host = VirtualHost::open(&node.broker, node.session(), "/").unwrap();
+    Box::pin(host.apply_policies()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_earlier_export_does_not_revert_a_policy() {
+    let node = TestNode::start(testing::start(&Disk::new(), 1_000_000)).await;
+    let session = node.session();
+    converge(&session, &texts(OBJECTS), None).await;
+    set_policy(&node, json!({ "max-age": "1h", "alternate-exchange": "a" })).await;
+    let mut file = exported(&session).await;
+    file.retain(|text| !text.contains(r#""kind":"policy""#));
+    for definition in [
+        json!({ "max-length-bytes": 9_000_000 }),
+        json!({ "max-age": "2h", "alternate-exchange": "b" }),
+    ] {
+        set_policy(&node, definition).await;
+        let changes = converge(&session, &file, None).await;
+        assert!(changes.is_empty(), "{changes:#?}");
+    }
+
+    // Other changes of the same objects keep the policy's values.
+    let others =
+        "topic = [{ name = 'log', settings = { retention_ms = -1, retention_bytes = -1 } }]
+        exchange = [{ name = 'in', kind = 'fanout', labels.team = 'shop' }]";
+    assert_eq!(converge(&session, &texts(others), None).await.len(), 2);
+    let catalog = copy(&session).await.unwrap();
+    assert_eq!(catalog.topic_named("log").unwrap().settings().retention_ms, 7_200_000);
+    assert_eq!(catalog.exchange("in").unwrap().alternate.as_deref(), Some("b"));
+}
