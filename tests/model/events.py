@@ -245,8 +245,8 @@ def alter_stream(world: World, stream: str, changes: Settings) -> None:
     if model.is_tombstoned or not changes:
         return
     limits: dict[str, Any] = {}
-    if "max-age-ms" in changes:
-        limits["age_max"] = int(changes["max-age-ms"]) / 1000
+    if "max-age" in changes:
+        limits["age_max"] = int(changes["max-age"]) / 1000
     if "max-count" in changes:
         count = int(changes["max-count"])
         model.count_max = limits["count_max"] = count

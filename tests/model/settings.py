@@ -145,7 +145,7 @@ EXCHANGE_PROFILES: list[Settings] = [{"kind": kind} for kind in KINDS]
 
 # The options of `kontiki event alter`.
 STREAM: Table = {
-    "max-age-ms": ("0", HOUR),
+    "max-age": ("0", HOUR),
     "max-count": ("0", "1", "2", "5"),
     "truncate-before": ("0", "1", "2", "5"),
 }

@@ -337,7 +337,8 @@ fn parse_ms(text: &str) -> Result<u64, String> {
 
 /// Parses a number of seconds, or a duration with a unit, which is rounded up to seconds.
 fn parse_seconds(text: &str) -> Result<u64, String> {
-    text.parse().or_else(|_| parse_ms(text).map(|ms| ms.div_ceil(1_000)))
+    let seconds = text.parse::<u64>().or_else(|_| parse_ms(text).map(|ms| ms.div_ceil(1_000)));
+    seconds.map_err(|_| "expected a duration such as 30s or 5min".to_owned())
 }
 
 fn parse_quantity<T: TryFrom<i64>>(unit: Unit, text: &str) -> Result<T, String> {

@@ -14,7 +14,7 @@ use crate::{dev, server};
 
 /// Kontiki, a replicated log and message queue: server, development cluster and client commands
 #[derive(Debug, Parser)]
-#[command(name = "kontiki", version, max_term_width = 100)]
+#[command(name = "kontiki", version, propagate_version = true, max_term_width = 100)]
 #[command(after_long_help = exit::COMMANDS)]
 pub struct Cli {
     /// Flags shared by all client commands.
@@ -62,7 +62,7 @@ pub enum Command {
     ///
     /// Runs the separate program `kontiki-sim`, which `make sim` builds. See `kontiki sim --help`
     /// for its commands.
-    #[command(disable_help_flag = true)]
+    #[command(disable_help_flag = true, disable_version_flag = true)]
     Sim(commands::SimArgs),
     /// Print or check the configuration of a node
     #[command(subcommand)]

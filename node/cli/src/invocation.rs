@@ -132,15 +132,28 @@ fn flag_of(word: &OsStr) -> &str {
     word.to_str().and_then(|word| word.split('=').next()).unwrap_or_default()
 }
 
-/// Replaces a parse error with the program's version, if the command line asks only for that.
+/// Whether `error` prints the program's version although a command has arguments of its own.
+pub fn skips_command<Cli: Parser>(error: &Error, words: &[OsString]) -> bool {
+    error.kind() == ErrorKind::DisplayVersion && version_query(&Cli::command(), words).is_none()
+}
+
+/// Whether the command line has `--version N`, which does not ask for the program's version.
+fn selects_version(words: &[OsString]) -> bool {
+    let value = words.iter().skip_while(|word| flag_of(word) != "--version").nth(1);
+    let value = value.and_then(|word| word.to_str()).unwrap_or_default();
+    value == "latest" || value.starts_with(|first: char| first.is_ascii_digit())
+}
+
+/// Replaces a parse error with the program's version, if the command line asks only for that. The
+/// parser cannot do so for commands that have their own `--version`.
 fn version_or(error: Error, root: &Command, words: &[OsString]) -> Error {
     match version_query(root, words) {
         Some(name) => {
             let query = root.clone().display_name(name);
             query.try_get_matches_from(["kontiki", "--version"]).err().unwrap_or(error)
         }
-        None if error.kind() == ErrorKind::DisplayVersion => {
-            refusal("--version prints the program's version, and cannot be combined with a command")
+        None if error.kind() == ErrorKind::DisplayVersion && selects_version(words) => {
+            refusal("--version prints the program's version, and takes no value in this command")
         }
         None => error,
     }

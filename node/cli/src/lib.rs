@@ -18,9 +18,14 @@ use kontiki_text as text;
 #[must_use]
 pub fn main() -> ExitCode {
     let words = Vec::from_iter(std::env::args_os());
-    let (cli, invocation) = invocation::parse(&words).unwrap_or_else(|error| error.exit());
+    let (cli, invocation) = invocation::parse(&words).unwrap_or_else(|error| {
+        if invocation::skips_command::<cli::Cli>(&error, &words) {
+            warn("--version prints the program's version; the command was not run");
+        }
+        error.exit()
+    });
     for warning in &invocation.warnings {
-        let _ = writeln!(std::io::stderr(), "kontiki: warning: {warning}");
+        warn(warning);
     }
     match cli::run(cli, &invocation) {
         Ok(()) => ExitCode::SUCCESS,
@@ -31,4 +36,8 @@ pub fn main() -> ExitCode {
             ExitCode::from(failure.status)
         }
     }
+}
+
+fn warn(warning: &str) {
+    let _ = writeln!(std::io::stderr(), "kontiki: warning: {warning}");
 }

@@ -25,18 +25,22 @@ use super::{CommandError, Globals};
 #[derive(Debug, Subcommand)]
 pub enum SchemaCommand {
     /// Add a schema to a subject as its next version, unless the subject already has it
+    #[command(disable_version_flag = true)]
     Register(register::RegisterArgs),
     /// Check whether a schema is compatible with a subject; if not, the exit status is 4
+    #[command(disable_version_flag = true)]
     Check(register::CheckArgs),
     /// Find the version of a subject that has a schema
     Lookup(register::LookupArgs),
     /// Print a schema, by subject and version or by id
+    #[command(disable_version_flag = true)]
     Get(subjects::GetArgs),
     /// List subjects
     List(subjects::ListArgs),
     /// List the versions of a subject
     Versions(subjects::VersionsArgs),
     /// Delete one version of a subject, or all of them
+    #[command(disable_version_flag = true)]
     Delete(subjects::DeleteArgs),
     /// Show or change the compatibility level and normalization of a subject or of the registry
     Config(config::ConfigArgs),

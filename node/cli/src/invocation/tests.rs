@@ -22,8 +22,12 @@ fn commands() -> BTreeMap<String, Command> {
     found
 }
 
+fn words(line: &str) -> Vec<OsString> {
+    format!("kontiki {line}").split(' ').map(OsString::from).collect()
+}
+
 fn parsed(line: &str) -> Result<(Cli, Invocation), Error> {
-    parse(&Vec::from_iter(format!("kontiki {line}").split(' ').map(OsString::from)))
+    parse(&words(line))
 }
 
 #[track_caller]
@@ -35,6 +39,20 @@ fn assert_refused(line: &str, text: &str) {
 fn accepts(argument: &Arg, value: &str) -> bool {
     let alone = Arg::new("value").value_parser(argument.get_value_parser().clone());
     Command::new("test").arg(alone).try_get_matches_from(["test", value]).is_ok()
+}
+
+#[test]
+fn every_command_and_argument_has_a_help_text() {
+    let root = Cli::command();
+    let mut pending = vec![&root];
+    while let Some(command) = pending.pop() {
+        let name = command.get_name();
+        assert!(command.get_about().is_some(), "{name}");
+        for argument in command.get_arguments().filter(|it| !it.is_hide_set()) {
+            assert!(argument.get_help().is_some(), "{name} {}", argument.get_id());
+        }
+        pending.extend(command.get_subcommands().filter(|it| !it.is_hide_set()));
+    }
 }
 
 #[test]
@@ -92,14 +110,24 @@ fn a_duration_needs_a_unit_unless_a_release_accepted_none() {
 }
 
 #[test]
-fn the_version_flag_never_replaces_a_command() {
-    for line in ["--version", "server -V", "--bootstrap a:1 --tls schema get --version"] {
-        assert_eq!(parsed(line).unwrap_err().kind(), ErrorKind::DisplayVersion, "{line}");
+fn the_version_flag_never_replaces_a_command_silently() {
+    for (line, warns) in [
+        ("--version", false),
+        ("server -V", false),
+        ("--bootstrap a:1 --tls schema get --version", false),
+        ("topic delete t --version", true),
+        ("--version topic delete t", true),
+        // A body may start with a hyphen, but these are not bodies.
+        ("queue send q --version", true),
+        ("publish e -V", true),
+    ] {
+        let error = parsed(line).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::DisplayVersion, "{line}");
+        assert_eq!(skips_command::<Cli>(&error, &words(line)), warns, "{line}");
     }
     assert!(parsed("server -V").unwrap_err().to_string().starts_with("kontiki-server "));
     for line in [
-        "topic delete t --version",
-        "--version topic delete t",
+        "consume t --version latest",
         "schema versions s --version 1",
         "schema delete s --version",
         "schema delete s 1 --version 2",
@@ -117,6 +145,7 @@ fn a_flag_without_effect_is_reported() {
         ("--bootstrap a:1 version", "--bootstrap has no effect on `kontiki version`"),
         ("consume t --key-separator : --output json", "--key-separator has no effect with"),
         ("publish e --delay-ms 1 --deliver-at-ms 2", "--delay has no effect with --deliver-at"),
+        ("group reset g --from-file f --partition 1", "--partition has no effect with"),
         ("event --store a create-store b", "--store has no effect with NAME"),
         ("queue release q r --unattempted --error e", "--error has no effect without --failed"),
     ] {

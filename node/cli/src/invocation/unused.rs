@@ -82,6 +82,7 @@ pub(super) const WARNED: &[Rule] = &[
     (&["bind", "unbind"], &["--on-body"], Without(&["--policy"])),
     (&["consume"], &["--key-separator"], With(JSON)),
     (&["event create-store"], &["--store"], With("name")),
+    (&["group reset"], &["--partition"], With("--from-file")),
     (&["key generate"], &[JSON], Without(&["file"])),
     (&["link run"], &[JSON], Without(&["--dry-run"])),
     (&["link run"], &["--listen"], With("--dry-run")),

@@ -187,12 +187,14 @@ fn collect_flags(path: &[&str], lines: &mut BTreeSet<String>) {
 
 /// Whether a line of `flags.txt` names a flag that the program accepts, although its help omits it.
 fn is_hidden_flag(line: &str) -> bool {
-    let succeeds = |rest: &[&str]| {
+    let succeeds = |line: &str, rest: &[&str]| {
         let output = Command::new(process::binary()).args(line.split(' ')).args(rest).output();
         output.expect("the command starts").status.success()
     };
     // The parser refuses an unknown flag before it reaches --help.
-    line.contains(" --") && (succeeds(&["--help"]) || succeeds(&["1", "--help"]))
+    let accepts = |line: &str| succeeds(line, &["--help"]) || succeeds(line, &["1", "--help"]);
+    // A command that takes any flag for a positional argument proves nothing.
+    line.contains(" --") && accepts(line) && !accepts(&format!("{line}-unknown"))
 }
 
 #[test]
@@ -200,6 +202,7 @@ fn released_commands_and_flags_still_exist() {
     let mut current = BTreeSet::new();
     collect_flags(&[], &mut current);
     assert!(!is_hidden_flag("queue send --unknown") && !is_hidden_flag("unknown --version"));
+    assert!(!is_hidden_flag("queue send jobs --taken-as-body"));
     for release in RELEASES {
         let flags = read_release_file(release, "flags.txt");
         let absent = flags.lines().filter(|line| !current.contains(*line));

@@ -1,4 +1,4 @@
-//! `kontiki queue describe`: prints a queue's message counts, and then its settings.
+//! `kontiki queue describe`: prints a queue's message counts and settings.
 
 use std::collections::HashMap;
 use std::io::{self, IsTerminal as _};
@@ -24,28 +24,8 @@ pub(super) async fn run(
     let request = v1::DescribeQueueRequest { queue };
     let response = client.admin().latest().describe_queue(request).await?;
     let figures = processing::fetch(client, &response.queue).await?;
-    let statistics = [
-        ("available", response.available),
-        ("leased", response.leased),
-        ("scheduled", response.scheduled),
-        ("moving", response.moving),
-        ("bytes", response.bytes),
-        ("sent_total", response.sent_total),
-        ("delivered_total", response.delivered_total),
-        ("acknowledged_total", response.acknowledged_total),
-        ("leases_ended_total", response.leases_ended_total),
-        ("dropped_total", response.dropped_total),
-        ("moved_total", response.moved_total),
-        ("purged_total", response.purged_total),
-        ("duplicates_total", response.duplicates_total),
-        ("consumers", response.consumers.into()),
-    ];
-    let breaker = match response.breaker() {
-        v1::BreakerState::Unspecified => "none",
-        v1::BreakerState::Closed => "closed",
-        v1::BreakerState::Open => "open",
-        v1::BreakerState::HalfOpen => "half-open",
-    };
+    let statistics = statistics(&response);
+    let breaker = breaker_name(response.breaker());
     if json {
         let mut document = json!({
             "queue": response.queue,
@@ -66,12 +46,17 @@ pub(super) async fn run(
         return output::json(&document);
     }
     line(&format!("{} (id {})", response.queue, response.queue_id))?;
+    // Scripts read this output, so only a terminal gets the counts first and fewer settings.
+    let is_terminal = io::stdout().is_terminal();
+    if !is_terminal {
+        print_settings(response.settings.clone(), true)?;
+    }
     line("")?;
     let mut rows: Vec<_> = statistics
         .iter()
         .map(|(name, value)| vec![(*name).to_owned(), value.to_string()])
         .collect();
-    rows.extend(limit_rows(&response));
+    rows.extend(limit_rows(&response).filter(|_| is_terminal || all));
     if response.oldest_ms > 0 {
         rows.push(vec!["oldest_ms".to_owned(), response.oldest_ms.to_string()]);
     }
@@ -83,8 +68,35 @@ pub(super) async fn run(
     }
     output::table(&["MESSAGES", "NUMBER"], &rows)?;
     figures.as_ref().map_or(Ok(()), processing::print)?;
-    // Scripts look up settings in this output, so only a terminal gets the short form.
-    print_settings(response.settings, all || !io::stdout().is_terminal())
+    if is_terminal { print_settings(response.settings, all) } else { Ok(()) }
+}
+
+fn statistics(response: &v1::DescribeQueueResponse) -> [(&'static str, u64); 14] {
+    [
+        ("available", response.available),
+        ("leased", response.leased),
+        ("scheduled", response.scheduled),
+        ("moving", response.moving),
+        ("bytes", response.bytes),
+        ("sent_total", response.sent_total),
+        ("delivered_total", response.delivered_total),
+        ("acknowledged_total", response.acknowledged_total),
+        ("leases_ended_total", response.leases_ended_total),
+        ("dropped_total", response.dropped_total),
+        ("moved_total", response.moved_total),
+        ("purged_total", response.purged_total),
+        ("duplicates_total", response.duplicates_total),
+        ("consumers", response.consumers.into()),
+    ]
+}
+
+fn breaker_name(state: v1::BreakerState) -> &'static str {
+    match state {
+        v1::BreakerState::Unspecified => "none",
+        v1::BreakerState::Closed => "closed",
+        v1::BreakerState::Open => "open",
+        v1::BreakerState::HalfOpen => "half-open",
+    }
 }
 
 /// Returns a row for each limit that is set, with the amount that counts toward it.

@@ -130,17 +130,21 @@ fn dry_runs_and_descriptions_are_clear(shell: &Shell) {
     // Only a group that has had members is expected to read all partitions of its topics.
     shell.run("$K topic create pair --partitions 2; $K consume notes --group g --until-end");
     shell.run("$K group reset g --topic pair --partition 0 --from earliest");
-    shell.expect("$K group reset g --from latest --output json", 0, "\"partition\": 1");
+    let reset = shell.expect("$K group reset g --from latest --output json", 0, "--topic pair");
+    assert!(!reset.contains("\"partition\": 1"), "{reset}");
+    shell.run("$K group reset g --from latest --topic pair");
     shell.run("$K group describe g --output json >saved");
-    let reset = shell.run("$K group reset g --from-file saved --partition 1");
-    assert_eq!(reset.matches("pair").count(), 1, "{reset}");
+    let reset = shell.expect("$K group reset g --from-file saved --partition 1", 0, "no effect");
+    assert_eq!(reset.matches("pair").count(), 2, "{reset}");
     shell.expect("$K queue alter jobs --set attempts_max=3 --dry-run", 0, "nothing was changed");
     shell.run("$K queue alter jobs --set lease_ms=5s --set length_max=9");
     let short = shell.expect("script -qec '\"$K\" queue describe jobs' /dev/null", 0, "lease_ms");
     assert!(!short.contains("attempts_max") && !short.contains("durability"), "{short}");
     let long = shell.expect("$K queue describe jobs", 0, "attempts_max");
-    assert!(long.contains("6 of 9"), "{long}");
-    assert!(long.lines().nth(3).unwrap().starts_with("available"), "{long}");
+    assert!(short.contains("6 of 9") && !long.contains("counted_"), "{short}{long}");
+    assert!(short.lines().nth(3).unwrap().starts_with("available"), "{short}");
+    let tables = long.split("\n\n").filter_map(|table| table.split(' ').next());
+    assert_eq!(Vec::from_iter(tables), ["jobs", "SETTING", "MESSAGES", "PROCESSING"]);
     shell.run("echo 1 | $K event append s --type First; echo 2 | $K event append s --type Last");
     shell.expect("$K event read s --from earliest --count 1", 0, "First");
     shell.expect("$K event subscribe s --from earliest --count 1", 0, "First");
