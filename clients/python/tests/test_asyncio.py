@@ -170,6 +170,7 @@ async def test_the_record_of_a_cancelled_task_is_not_committed(aio, name, polls,
         try:
             while polls:
                 await work(*await asyncio.wait_for(consumer.poll(max_records=1), 120))
+                await consumer.commit()
             async for record in consumer:
                 await work(record)
         except asyncio.CancelledError:
@@ -211,7 +212,7 @@ async def test_a_loop_repeats_the_record_at_which_it_was_left(aio, name):
 
 @in_loop
 async def test_cancelled_polls_lose_nothing(aio, store, name):
-    async def collect(poll):
+    async def collect(poll, commit=None):
         items, steps = [], 0
         while len(items) < 20:
             task = asyncio.create_task(poll())
@@ -220,12 +221,14 @@ async def test_cancelled_polls_lose_nothing(aio, store, name):
             await asyncio.wait([task])
             items += [] if task.cancelled() else task.result()
             steps = steps + 1 if task.cancelled() else 0
+            if commit and not task.cancelled():
+                await commit()
         return items
 
     await aio.create_topic(name)
     events = aio.events(store.name)
     async with events.subscribe() as live, aio.consumer(name, name) as consumer:
-        reading = asyncio.gather(collect(live.poll), collect(consumer.poll))
+        reading = asyncio.gather(collect(live.poll), collect(consumer.poll, consumer.commit))
         for _ in range(20):
             unit = aio.unit().produce(name, "x")
             await unit.append(kontiki.NewEvent("a", "E"), store=store.name).commit()
@@ -310,6 +313,57 @@ async def test_a_batch_that_times_out_is_returned_again(aio, name):
             with pytest.raises(asyncio.TimeoutError):
                 await work
         await consumer.commit()
+    assert await aio.committed_offsets(name, name) == {0: 0}
+
+
+@pytest.mark.parametrize("in_task", [False, True])
+@in_loop
+async def test_a_poll_is_repeated_until_its_task_commits(aio, name, in_task, caplog):
+    async def time_out():
+        work = [asyncio.Future() for _ in await consumer.poll()]
+        with contextlib.suppress(asyncio.TimeoutError):
+            await asyncio.wait_for(asyncio.gather(*work), 0.001)
+
+    await fill(aio, name, 3)
+    async with aio.consumer(name, assign=[(name, 0)]) as consumer:
+        if in_task:
+            await asyncio.create_task(time_out())
+            await consumer.commit()
+        else:
+            await time_out()
+        await aio.unit().produce(name, "later").commit()
+        assert (await consumer.poll(max_records=1))[0].offset == 0
+        await consumer.commit()
+        assert (await consumer.poll())[0].offset == 1
+    assert await aio.committed_offsets(name, name) == {0: 1}
+    assert caplog.text.count("commit()") == 1
+
+
+@in_loop
+async def test_a_commit_within_a_loop_omits_the_rest_of_the_poll(aio, name):
+    await aio.create_topic(name)
+    await aio.unit().produce(name, "a").produce(name, "b").produce(name, "c").commit()
+    async with aio.consumer(name, assign=[(name, 0)]) as consumer:
+        for record in await consumer.poll():
+            await consumer.commit()
+            assert await aio.committed_offsets(name, name) == {0: record.offset + 1}
+
+
+@pytest.mark.parametrize("cancels", [False, True])
+@in_loop
+async def test_a_loop_that_stops_on_a_cancellation_does_not_commit_its_record(aio, name, cancels):
+    async def read():
+        async for _ in consumer:
+            try:
+                if cancels:
+                    asyncio.current_task().cancel()
+                await asyncio.wait_for(asyncio.Future(), 0.001)
+            except (asyncio.CancelledError, asyncio.TimeoutError):
+                consumer.stop()
+
+    await fill(aio, name, 1)
+    async with aio.consumer(name, assign=[(name, 0)]) as consumer:
+        await asyncio.create_task(read())
     assert await aio.committed_offsets(name, name) == {0: 0}
 
 

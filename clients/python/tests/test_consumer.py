@@ -1,6 +1,7 @@
 """Seeking, pausing, the choice of partitions, and rebalance callbacks."""
 
 import contextlib
+import signal
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 
@@ -105,6 +106,41 @@ def test_an_interrupt_that_is_caught_in_the_block_skips_no_records(client, topic
                     if record.offset == 7:
                         raise KeyboardInterrupt
     assert client.committed_offsets(topic, topic)[0] == 7
+
+
+@pytest.fixture
+def ctrl_c():
+    """A process that was started in the background ignores the signal."""
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield lambda: signal.raise_signal(signal.SIGINT)
+    assert signal.signal(signal.SIGINT, previous) is signal.default_int_handler
+
+
+@pytest.mark.parametrize("polls_again", [False, True])
+@pytest.mark.parametrize(
+    ("read", "offset"), [(iter, 9), (lambda it: it.poll(), 9), (lambda it: list(it.poll()), 0)]
+)
+def test_a_caught_ctrl_c_repeats_unfinished_work(client, topic, ctrl_c, read, offset, polls_again):
+    with client.consumer(topic, assign=[(topic, 0)]) as consumer:
+        with pytest.raises(KeyboardInterrupt):
+            for record in read(consumer):
+                if record.offset == 9:
+                    ctrl_c()
+        if polls_again:
+            client.unit().produce(topic, "later", partition=0).commit()
+            assert take(consumer, 1)[0].offset == offset
+    assert client.committed_offsets(topic, topic)[0] == offset + polls_again
+
+
+def test_a_break_or_a_graceful_stop_commits_the_current_record(client, topic, ctrl_c):
+    first, second = (client.consumer(topic, assign=[(topic, n)]) for n in range(2))
+    with first:
+        for _ in first:
+            break
+    with kontiki.stop_on_signal(second), second:
+        for _ in second:
+            ctrl_c()
+    assert client.committed_offsets(topic, topic) == {0: 1, 1: 1}
 
 
 def test_a_pattern_follows_created_and_deleted_topics(client, name):

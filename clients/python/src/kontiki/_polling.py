@@ -6,6 +6,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any
 
 from kontiki._connection import BaseConnection, logger
@@ -60,6 +61,8 @@ class _Records(list[Record]):
     # Whether a loop has run to its end, and the number of loops that are running.
     is_exhausted = False
     loops = 0
+    # The index of the first record whose processing may have been interrupted.
+    interrupted_at: int | None = None
 
     def __iter__(self) -> Iterator[Record]:
         self.loops += 1
@@ -215,8 +218,12 @@ class BaseConsumer(ABC):
 
     def _take(self, max_records: int) -> list[Record]:
         buffer = self._fetcher.buffer
-        self._returned = [buffer.popleft() for _ in range(min(max_records, len(buffer)))]
-        self._result = _Records([record for record, _ in self._returned])
+        taken = list(islice(buffer, min(max_records, len(buffer))))
+        # In this order, Ctrl-C at any point leaves each record buffered or returned.
+        self._result = _Records([record for record, _ in taken])
+        self._returned = taken
+        for _ in taken:
+            buffer.popleft()
         return self._result
 
     async def _fill(self, deadline: float) -> None:
@@ -234,27 +241,34 @@ class BaseConsumer(ABC):
     def _is_over(self, deadline: float) -> bool:
         return self._stopped.is_set() or self._commits_waiting > 0 or time.monotonic() >= deadline
 
-    def _mark_processed(self) -> None:
-        for record, next_offset in self._returned:
+    def _mark_processed(self, count: int | None = None) -> None:
+        for record, next_offset in self._returned if count is None else self._returned[:count]:
             self._fetcher.processed[record.topic, record.partition] = next_offset
-        self._returned = []
+        del self._returned[:count]
 
     def _take_back(self, start: int = 0) -> None:
         """Treats the returned records from this index on as unread."""
         self._fetcher.rewind(self._returned[start:])
         del self._returned[start:]
 
-    def _take_back_unreached(self, *, even_last: bool = False) -> None:
+    def _take_back_unreached(self) -> None:
         """Takes back a poll's result from the record at which a loop has left it.
 
         At the last record, that is usually a `break` after all work is done.
         """
-        is_left = not self._result.is_exhausted and self._result.reached > 0
-        if is_left and (even_last or self._result.reached < len(self._result)):
-            # The application may have sorted or shortened the list.
-            rest = set(map(id, self._result[self._result.reached - 1 :]))
-            indexes = (i for i, (record, _) in enumerate(self._returned) if id(record) in rest)
-            self._take_back(next(indexes, len(self._returned)))
+        if not self._result.is_exhausted and 0 < self._result.reached < len(self._result):
+            self._take_back(self._count_before(self._result.reached - 1))
+
+    def _take_back_interrupted(self) -> None:
+        if (index := self._result.interrupted_at) is not None:
+            self._take_back(self._count_before(index) if index else 0)
+
+    def _count_before(self, index: int) -> int:
+        """The number of returned records that precede all of the poll's result from `index` on."""
+        # The application may have sorted or shortened the list.
+        rest = set(map(id, self._result[index:]))
+        indexes = (i for i, (record, _) in enumerate(self._returned) if id(record) in rest)
+        return next(indexes, len(self._returned))
 
     async def _commit(self) -> None:
         await self._fetcher.apply_requests()

@@ -118,6 +118,7 @@ class _BaseClient(Generic[N, P, C, W, R]):
             start: Position in a partition without a committed offset, or whose offset is no
                 longer in the log.
             auto_commit: Commit processed records every second, before a rebalance and on close.
+                On asyncio, the records of a `poll` always need a `commit`.
             session_timeout: Seconds without contact after which the member loses its partitions.
             rebalance_timeout: Seconds that a rebalance waits for the application to poll again.
             convert: The version or format in which to return the values.

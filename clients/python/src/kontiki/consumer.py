@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import AsyncIterator, Iterator
 
-from kontiki import _callbacks, _codes
+from kontiki import _callbacks, _codes, _interrupts
 from kontiki._blocking import run
 from kontiki._connection import AsyncConnection, BaseConnection, logger
 from kontiki._fetcher import Start as Start
@@ -24,8 +24,9 @@ class Consumer(BaseConsumer):
 
     Delivery is at least once. A record counts as processed when the application asks for more
     records, calls `commit`, or leaves the `with` block without an exception. The last does not
-    cover the rest of a poll's result that a loop has left early. Calls from several threads are
-    serialized, but then one thread's poll marks the other's records as processed.
+    cover the rest of a poll's result that a loop has left early. Within the block, the records
+    that Ctrl-C interrupts are returned again, unless `commit` is called. Calls from several threads
+    are serialized, but then one thread's poll marks the other's records as processed.
     """
 
     def __init__(self, connection: BaseConnection, options: ConsumerOptions) -> None:
@@ -36,13 +37,16 @@ class Consumer(BaseConsumer):
         run(self._open())
 
     def __enter__(self) -> "Consumer":
+        _interrupts.add_listener(self._note_interrupt)
         return self
 
     def __exit__(self, exception: object, *_: object) -> None:
+        _interrupts.remove_listener(self._note_interrupt)
         if not self._owner.is_current:
             return
         with self._lock:
             if exception is None:
+                self._take_back_interrupted()
                 self._take_back_unreached()
                 self._mark_processed()
             self.close()
@@ -60,6 +64,7 @@ class Consumer(BaseConsumer):
         """
         self._owner.check()
         with self._lock:
+            self._take_back_interrupted()
             return self._poll_buffer(max_records) or run(self._poll_nodes(timeout, max_records))
 
     def commit(self) -> None:
@@ -78,6 +83,12 @@ class Consumer(BaseConsumer):
         with self._lock:
             run(self._close())
 
+    def _note_interrupt(self) -> None:
+        if (result := self._result).interrupted_at is None:
+            # Only the first loop over a result shows how far the work has come.
+            is_in_loop = result.loops and result.reached and not result.is_exhausted
+            result.interrupted_at = result.reached - 1 if is_in_loop else 0
+
     async def _complete(self, result: object) -> None:
         _callbacks.completed(result, _CALLBACK)
 
@@ -85,9 +96,9 @@ class Consumer(BaseConsumer):
 class AsyncConsumer(BaseConsumer):
     """`Consumer` for asyncio. It joins with `async with`, or else with the first poll.
 
-    One task reads at a time. A record counts as processed when that task asks for more, or at
-    `commit`. Leaving the block does not count, because a cancellation may have been caught within
-    it. The records that a cancelled task held are returned again.
+    One task reads at a time. A record counts as processed when that task calls `commit`, or when
+    its `async for` continues. Another poll or the end of the block does not count, because a
+    cancellation may have been caught before it. All other records are returned again.
     """
 
     _connection: AsyncConnection
@@ -115,24 +126,30 @@ class AsyncConsumer(BaseConsumer):
         return _Iteration(self)
 
     def poll(self, timeout: float | None = None, *, max_records: int = 500) -> Work[list[Record]]:
-        """A coroutine like `Consumer.poll`. If it is cancelled, no record is lost."""
+        """A coroutine like `Consumer.poll`, but it repeats records until `commit` is called."""
         # Not `async`, because `wait_for` may run the coroutine in another task than the caller's.
         return self._read(asyncio.current_task(), timeout, max_records)
 
     def commit(self) -> Work[None]:
         """A coroutine that commits the records returned so far.
 
-        It omits those that another task still holds, or whose processing was cancelled.
+        It omits those that another task has read, that a loop over a poll's result has not
+        reached, or whose processing was cancelled.
         """
         self._check_usable()
-        is_reader = self._reader is asyncio.current_task()
-        if self._has_lost_reader() or (is_reader and _is_handling_cancellation()):
-            self._take_back()
-        elif is_reader or (self._reader is not None and self._reader.done()):
-            if not self._result.loops:
+        self._note_cancellation()
+        if self._reader is asyncio.current_task() and not self._is_interrupted():
+            if self._result.loops:
+                self._mark_processed(self._count_before(self._result.reached))
+            else:
                 self._take_back_unreached()
-            self._mark_processed()
+                self._mark_processed()
         return self._commit_processed(self._incarnation)
+
+    def stop(self) -> None:
+        """Ends the iteration and any waiting poll. Safe in another thread or a signal handler."""
+        self._note_cancellation()
+        super().stop()
 
     async def close(self) -> None:
         """Commits the processed records if `auto_commit` is set, and leaves the group."""
@@ -156,9 +173,14 @@ class AsyncConsumer(BaseConsumer):
         async def read() -> list[Record]:
             self._check_usable()
             await self._open()
-            if self._is_in_loop or self._has_lost_reader():
-                self._take_back()
-            self._take_back_unreached(even_last=True)
+            if self._returned and not self._is_in_loop:
+                logger.warning(
+                    "repeating %d uncommitted records of group %r: once they are processed, "
+                    "await commit() in the task that polls",
+                    len(self._returned),
+                    self._options.group,
+                )
+            self._take_back()
             self._reader, self._cancellations, self._is_in_loop = task, _cancellations(task), False
             remaining = deadline - time.monotonic()
             return self._poll_buffer(max_records) or await self._poll_nodes(remaining, max_records)
@@ -171,10 +193,17 @@ class AsyncConsumer(BaseConsumer):
                 break
         return records
 
-    def _has_lost_reader(self) -> bool:
+    def _note_cancellation(self) -> None:
+        if (reader := self._reader) is not None and _is_handling_cancellation():
+            if reader is asyncio.current_task(reader.get_loop()):
+                self._result.interrupted_at = 0
+
+    def _is_interrupted(self) -> bool:
         """Whether the task with the returned records has failed or been cancelled since."""
         if (reader := self._reader) is None or not self._returned:
             return False
+        if self._result.interrupted_at is not None:
+            return True
         if reader.cancelled() or _cancellations(reader) > self._cancellations:
             return True
         if reader.done() and (error := reader.exception()) is not None:
@@ -199,7 +228,7 @@ class _Iteration(AsyncIterator[Record]):
 
     async def _next(self, task: asyncio.Task[object] | None) -> Record:
         consumer = self._consumer
-        if consumer._result is self._last and not consumer._has_lost_reader():
+        if consumer._result is self._last and not consumer._is_interrupted():
             consumer._mark_processed()
         while not consumer._stopped.is_set():
             try:
