@@ -65,6 +65,11 @@ def test_the_console_allows_the_services_and_given_hosts(tmp_path: Path) -> None
     assert json.loads(printed.stdout)["console"] == {
         "mode": "read",
         "history_bytes_max": 32 << 20,
+        "url": None,
+        "oidc_client_id": None,
+        "oidc_client_secret_file": None,
+        "oidc_scopes": "openid profile email",
+        "oidc_authority_file": None,
         "allowed_hosts": [
             "kontiki",
             "kontiki.queues.svc",

@@ -1,20 +1,27 @@
 """The values with which the console logs users in through an identity provider."""
 
 import re
+from pathlib import Path
 
 import yaml
 from chart import CHART, render
+from test_chart import run_in_pod
 
 
-def test_the_documented_values_mount_the_files_and_reach_the_provider() -> None:
+def test_the_documented_values_mount_the_files_and_reach_the_provider(
+    tmp_path: Path,
+) -> None:
     page = (CHART.parents[1] / "docs/operate/kubernetes.md").read_text()
     blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
     [values] = [yaml.safe_load(it) for it in blocks if "oidc_client_id" in it]
     objects = render(values)
     [mount] = [it for it in objects.node["volumeMounts"] if it["name"] == "login"]
-    assert "login" in [it["name"] for it in objects.pod["spec"]["volumes"]]
+    volume = {"name": "login", "secret": {"secretName": "kontiki-login"}}
+    assert volume in objects.pod["spec"]["volumes"]
     for name, value in values["settings"].items():
         assert value in str(objects["ConfigMap/kontiki"]["data"])
         assert not name.endswith("_file") or value.startswith(mount["mountPath"])
     [rule] = values["networkPolicy"]["egress"]
     assert rule in objects["NetworkPolicy/kontiki"]["spec"]["egress"]
+    checked = run_in_pod(objects, tmp_path, "config", "check", "--skip-files")
+    assert (checked.returncode, checked.stdout, checked.stderr) == (0, "valid\n", "")

@@ -9,6 +9,8 @@ use kontiki_broker::schemas::scanning::{DECODED_BYTES_MAX, STORED_BYTES_MAX};
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
+use crate::request::ViewRequest;
+
 /// The size of a preview in a row of a list.
 pub(crate) const PREVIEW_BYTES: usize = 256;
 /// The size of a preview on the page of one message.
@@ -100,12 +102,18 @@ pub(crate) struct Decoder<'a> {
     session: &'a Session,
     /// The topic, queue or event store of the values.
     source: &'a str,
+    wants_readable: bool,
     reader: Option<ValueReader>,
 }
 
 impl<'a> Decoder<'a> {
-    pub(crate) fn new(session: &'a Session, source: &'a str) -> Self {
-        Self { session, source, reader: None }
+    pub(crate) fn new(request: &ViewRequest<'a>, source: &'a str) -> Self {
+        Self {
+            session: request.session,
+            source,
+            wants_readable: request.wants_readable,
+            reader: None,
+        }
     }
 
     /// Returns the preview of a value, which may begin with the id of its schema.
@@ -167,7 +175,9 @@ impl<'a> Decoder<'a> {
                 .map_err(|error| error.detail)?,
         };
         let reader = self.reader.insert(reader);
-        reader.show_readable();
+        if self.wants_readable {
+            reader.show_readable();
+        }
         reader.set_source(self.source);
         reader.value(stored).map_err(|failure| failure.reason)
     }

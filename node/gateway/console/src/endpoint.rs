@@ -53,6 +53,10 @@ pub struct HttpEndpoint {
 /// beside the pages, because browsers reuse a password only in the directory that asked for it.
 const PASSWORD_PATH: &str = "/password";
 
+/// Selects the form of decoded previews. It is a header, because older nodes behind the same load
+/// balancer refuse unknown query parameters.
+const PREVIEW_HEADER: &str = "kontiki-preview";
+
 /// Content Security Policy of the console: a page may load from and connect to only its own node.
 const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src \
                               'self'; connect-src 'self'; base-uri 'none'; form-action 'self'; \
@@ -226,6 +230,7 @@ impl HttpEndpoint {
             query: head.uri.query().unwrap_or_default(),
             body: body.as_ref().map(|(bytes, _)| &bytes[..]).unwrap_or_default(),
             ready: &self.ready,
+            wants_readable: head.headers.get(PREVIEW_HEADER).is_some_and(|it| it == "readable"),
             can_log_out: self.token(&head.headers).is_some(),
             read_refusal: refusal(Mode::Read),
             write_refusal: refusal(Mode::Full),

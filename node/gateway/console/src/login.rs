@@ -160,32 +160,33 @@ impl LoginRequest<'_> {
         let mut random = [0; 32];
         SystemRandom::new().fill(&mut random).map_err(|_| Error::internal("no random numbers"))?;
         let verifier = URL_SAFE_NO_PAD.encode(random);
+        let state = derive("state", &verifier);
         url.query_pairs_mut()
             .append_pair("response_type", "code")
             .append_pair("client_id", &provider.client_id)
             .append_pair("redirect_uri", &self.login.callback_url())
             .append_pair("scope", scopes)
-            .append_pair("state", &derive("state", &verifier))
+            .append_pair("state", &state)
             .append_pair("nonce", &derive("nonce", &verifier))
             .append_pair("code_challenge", &hash(&verifier))
             .append_pair("code_challenge_method", "S256");
         let page = self.parameter("page").filter(|it| cookies::escape(it).len() <= PAGE_BYTES_MAX);
-        self.jar.set(
-            Cookie::Pending,
+        self.jar.add_pending(
+            &state,
             &format!("{verifier} {}", page.unwrap_or_default()),
-            Some(PENDING_S),
+            PENDING_S,
         );
         Ok(redirect(url.as_str()))
     }
 
     async fn callback(&mut self) -> Result<Response<Bytes>, Error> {
-        let (pending, state) =
-            (self.jar.get(Cookie::Pending).unwrap_or_default(), self.parameter("state"));
-        let pending = pending.split_once(' ').filter(|it| state == Some(derive("state", it.0)));
-        let (verifier, page) = pending.ok_or_else(|| {
-            refused("it has expired, or is not the last one that this browser started")
-        })?;
-        self.jar.set(Cookie::Pending, "", None);
+        let state = self.parameter("state").unwrap_or_default();
+        let cookie = Cookie::pending(&state);
+        let pending = self.jar.get(cookie).unwrap_or_default();
+        let pending = pending.split_once(' ').filter(|it| state == derive("state", it.0));
+        let (verifier, page) = pending
+            .ok_or_else(|| refused("it has expired, or is not one that this browser started"))?;
+        self.jar.set(cookie, "", None);
         if let Ok(refusal) = serde_urlencoded::from_str::<Refusal>(self.query) {
             return Err(refusal.into());
         }

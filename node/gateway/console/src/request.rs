@@ -25,6 +25,8 @@ pub(crate) struct ViewRequest<'a> {
     /// The body of a POST.
     pub(crate) body: &'a [u8],
     pub(crate) ready: &'a ReadinessCheck,
+    /// Whether previews show decoded values as filters see them, instead of as standard JSON.
+    pub(crate) wants_readable: bool,
     /// Whether the user logged in through single sign-on.
     pub(crate) can_log_out: bool,
     /// The reason why routes with message contents would refuse this browser.

@@ -11,6 +11,8 @@ const CHUNK_BYTES: usize = 3_800;
 const CHUNKS_MAX: usize = 3;
 /// Maximum total size of the values. The default limit of a request's headers is 16 KiB.
 pub(super) const BYTES_MAX: usize = CHUNK_BYTES * CHUNKS_MAX;
+/// Maximum total size of the logins in progress, which must fit beside the tokens.
+const PENDING_BYTES_MAX: usize = 2_500;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cookie {
@@ -19,8 +21,16 @@ pub(super) enum Cookie {
     Refresh,
     /// The ID token, with which the provider finds the session to end.
     Hint,
-    /// The PKCE verifier and the requested page of a login in progress.
-    Pending,
+    /// The PKCE verifier and the requested page of a login in progress. Each tab has its own.
+    Pending(u32),
+}
+
+impl Cookie {
+    /// Returns the cookie of the login with this `state` parameter.
+    pub(super) fn pending(state: &str) -> Self {
+        let sum = digest(&SHA256, state.as_bytes());
+        Self::Pending(u32::from_be_bytes(*sum.as_ref().first_chunk().expect("it has 32 bytes")))
+    }
 }
 
 /// Returns the SHA-256 digest of a text in base64, as PKCE's method `S256` does.
@@ -50,14 +60,24 @@ impl<'a> Jar<'a> {
     }
 
     fn name(&self, cookie: Cookie, index: usize) -> String {
+        if let Cookie::Pending(id) = cookie {
+            return format!("{}-Pending{id}-{index}", self.prefix);
+        }
         format!("{}-{cookie:?}{index}", self.prefix)
     }
 
-    fn find(&self, name: &str) -> Option<&'a [u8]> {
+    /// Returns each `name=value`. Browsers list the cookies of a path from oldest to newest.
+    fn pairs(&self) -> Vec<&'a [u8]> {
         // The cookies of other applications on the host need not be ASCII.
         let lines = self.request.get_all(header::COOKIE).into_iter();
-        let mut pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-        pairs.find_map(|pair| pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"="))
+        let pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        pairs.map(<[u8]>::trim_ascii).collect()
+    }
+
+    fn find(&self, name: &str) -> Option<&'a [u8]> {
+        self.pairs()
+            .into_iter()
+            .find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="))
     }
 
     pub(super) fn get(&self, cookie: Cookie) -> Option<String> {
@@ -87,6 +107,22 @@ impl<'a> Jar<'a> {
             let line = HeaderValue::try_from(line).expect("all parts are printable ASCII");
             self.changes.append(header::SET_COOKIE, line);
         }
+    }
+
+    /// Adds a login in progress, and removes the oldest ones that no longer fit.
+    pub(super) fn add_pending(&mut self, state: &str, value: &str, lifetime_s: u64) {
+        let (prefix, mut used) = (format!("{}-Pending", self.prefix), escape(value).len());
+        let id_of = |pair: &[u8]| -> Option<u32> {
+            str::from_utf8(pair).ok()?.strip_prefix(&prefix)?.split_once('-')?.0.parse().ok()
+        };
+        for pair in self.pairs().into_iter().rev() {
+            let Some(id) = id_of(pair) else { continue };
+            used += pair.len();
+            if used > PENDING_BYTES_MAX {
+                self.set(Cookie::Pending(id), "", None);
+            }
+        }
+        self.set(Cookie::pending(state), value, Some(lifetime_s));
     }
 
     pub(super) fn remove_tokens(&mut self) {

@@ -12,6 +12,7 @@ use super::node::{ANN, ROOT, TestNode, eventually, node_with_auth};
 const AVRO: &str = r#"{"type":"record","name":"Order","fields":[{"name":"total","type":
     {"type":"bytes","logicalType":"decimal","precision":9,"scale":2}}]}"#;
 const PROTOBUF: &str = "syntax = 'proto3'; message Job { int64 total = 1; }";
+const READABLE: &str = "Kontiki-Preview: readable\r\n";
 
 async fn register(node: &TestNode, subject: &str, format: Format, text: &str) -> u32 {
     let registration = Registration::new(subject, Definition::new(format, text));
@@ -26,7 +27,7 @@ async fn change(node: &TestNode, path: &str, input: Value) {
 /// Returns the contents that one part of a scan shows, separated by spaces.
 async fn found(node: &TestNode, user: &str, path: &str, criteria: &[(&str, &str)]) -> String {
     let query = serde_urlencoded::to_string(criteria).expect("pairs of text");
-    let part = node.view(&format!("/api/{path}&{query}"), user).await;
+    let part = node.view(&format!("/api/{path}&{query}"), &format!("{user}{READABLE}")).await;
     let rows = part["rows"].as_array().expect("a list").iter();
     let texts = rows.filter_map(|row| row.get("value").or(row.get("body"))?["text"].as_str());
     texts.collect::<Vec<_>>().join(" ")
@@ -159,7 +160,7 @@ async fn a_filtered_scan_of_events_continues_without_a_gap() {
     let append = Append { events: (1..=120).map(event).collect(), ..Append::default() };
     assert!(node.session().append_events("", vec![append]).await.unwrap()[0].is_ok());
     let path = "/api/events?text=placed&filter=body.total%3C%3D51";
-    let first = node.view(path, ROOT).await;
+    let first = node.view(path, &format!("{ROOT}{READABLE}")).await;
     assert_eq!(first["rows"][49]["data"]["text"], r#"{"total":2}"#);
     let last = node.view(&format!("{path}&cursor={}", first["next"].as_str().unwrap()), ROOT).await;
     assert_eq!(
@@ -199,4 +200,23 @@ async fn encoding_neither_changes_a_route_nor_reaches_a_queue_without_the_schema
     }
     input["message"]["encoding"] = "none".into();
     assert!(node.post("/api/exchange/publish", ROOT, &input).await.1.contains(r#""copies":2"#));
+}
+
+#[tokio::test]
+async fn previews_are_standard_json_unless_the_readable_form_is_requested() {
+    let (node, _dir) = node_with_auth().await;
+    for (name, format, schema, value, standard) in [
+        ("decimal", Format::Avro, AVRO, r#"{"total":19.99}"#, r#"{"total":"B88="}"#),
+        ("int64", Format::Protobuf, PROTOBUF, r#"{"total":7}"#, r#"{"total":"7"}"#),
+        ("zero", Format::Protobuf, PROTOBUF, r#"{"total":0}"#, "{}"),
+    ] {
+        register(&node, &format!("{name}-value"), format, schema).await;
+        node.create_queue(name).await;
+        let content = json!({ "value": value, "encoding": "auto" });
+        change(&node, "queue/send", json!({ "name": name, "content": content })).await;
+        let path = format!("queue/messages?name={name}");
+        assert_eq!(found(&node, ROOT, &path, &[]).await, value);
+        let part = node.view(&format!("/api/{path}"), ROOT).await;
+        assert_eq!(part["rows"][0]["body"]["text"], standard);
+    }
 }

@@ -72,7 +72,12 @@ impl Fixture {
     /// Logs in with an ID token in which one claim is set. Returns the callback's response.
     async fn log_in(&self, page: &str, claim: &str, value: Value) -> (String, String) {
         let (head, _) = get(self.node.address, &format!("/auth/login?page={page}"), "").await;
-        let query = values(&head, "location").find_map(|it| it.split_once('?')).expect(&head).1;
+        self.finish(&head, &cookies(&head), claim, value).await
+    }
+
+    /// Finishes the login that the response `head` started.
+    async fn finish(&self, head: &str, jar: &str, claim: &str, value: Value) -> (String, String) {
+        let query = values(head, "location").find_map(|it| it.split_once('?')).expect(head).1;
         let sent: BTreeMap<String, String> = serde_urlencoded::from_str(query).expect("a query");
         {
             let mut document = self.document.lock().expect("no panic");
@@ -87,7 +92,7 @@ impl Fixture {
             document["refresh_token"] = "opaque".into();
         }
         let callback = format!("/kontiki/auth/callback?code=c&state={}", sent["state"]);
-        get(self.node.address, &callback, &cookies(&head)).await
+        get(self.node.address, &callback, jar).await
     }
 }
 
@@ -131,6 +136,27 @@ async fn a_login_returns_only_to_pages_and_outlasts_a_failing_provider() {
     assert_eq!(it.node.post("/auth/refresh", &login, &json!({})).await.0, 503);
     assert_eq!(it.node.view("/api/session", &login).await["user"], "ann");
     assert!(it.node.post("/auth/logout", &login, &json!({})).await.1.contains(HOME));
+}
+
+#[tokio::test]
+async fn tabs_log_in_independently_and_the_oldest_is_dropped_at_the_limit() {
+    let it = Fixture::start().await;
+    let (mut jar, mut tabs) = (String::new(), Vec::new());
+    for name in ["a", "b"] {
+        let page = format!("queue?name={}", name.repeat(900));
+        let (head, _) = get(it.node.address, &format!("/auth/login?page=/{page}"), &jar).await;
+        assert!(!head.contains("Max-Age=0"), "{head}");
+        jar.push_str(&cookies(&head));
+        tabs.push((page, head));
+    }
+    for (page, started) in &tabs {
+        let (head, body) = it.finish(started, &jar, "sub", json!("ann")).await;
+        assert_eq!(values(&head, "location").next(), Some(&*format!("{HOME}{page}")), "{body}");
+    }
+    let (page, oldest) = &tabs[0];
+    let (head, _) = get(it.node.address, &format!("/auth/login?page=/{page}"), &jar).await;
+    let removed: Vec<_> = values(&head, "set-cookie").filter(|pair| pair.ends_with('=')).collect();
+    assert!(removed.len() == 1 && oldest.contains(removed[0]), "{head}");
 }
 
 #[test]

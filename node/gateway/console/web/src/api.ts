@@ -94,7 +94,8 @@ export async function logOut(): Promise<void> {
 
 /** Reads `/api/PATH` once. */
 export function get<T>(path: string, params?: Params, signal?: AbortSignal): Promise<T> {
-  return request(href(path, params), { signal }, UNANSWERED);
+  const headers = { 'Kontiki-Preview': 'readable' };
+  return request(href(path, params), { headers, signal }, UNANSWERED);
 }
 
 /** Reloads everything that `useApi` shows. */

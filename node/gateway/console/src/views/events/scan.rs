@@ -1,10 +1,10 @@
 //! One step of a scan of events. The cursor is a position in a store, or a revision in a stream.
 
+use kontiki_broker::Error;
 use kontiki_broker::browse::{Meta, ScanFilter, YieldBudget};
 use kontiki_broker::events::request::{EventFilter, Page, Read, Source, TagItem, TextMatch};
 use kontiki_broker::events::store_name;
 use kontiki_broker::subscriptions::{FilterText, Language};
-use kontiki_broker::{Error, Session};
 use serde::{Deserialize, Serialize};
 
 use super::store;
@@ -93,7 +93,7 @@ pub(super) async fn newest(request: &ViewRequest<'_>) -> Result<String, Error> {
         include_system: false,
     };
     let read = Read { source, filter, is_backward: true, start: cursor, ..Read::default() };
-    step(request.session, &store, read, contents, PREVIEW_BYTES).await
+    step(request, &store, read, contents, PREVIEW_BYTES).await
 }
 
 /// Returns a stream's visible events.
@@ -101,11 +101,11 @@ pub(super) async fn timeline(request: &ViewRequest<'_>) -> Result<String, Error>
     let StreamParams { store, name, order, cursor } = request.params()?;
     let (source, is_backward) = (Source::Stream(name), order == Order::Newest);
     let read = Read { source, is_backward, start: cursor, ..Read::default() };
-    step(request.session, &store, read, None, TIMELINE_BYTES).await
+    step(request, &store, read, None, TIMELINE_BYTES).await
 }
 
 async fn step(
-    session: &Session,
+    request: &ViewRequest<'_>,
     store: &str,
     read: Read,
     filter: Option<ScanFilter>,
@@ -114,12 +114,12 @@ async fn step(
     let (start, is_backward) = (read.start, read.is_backward);
     let (store, count) =
         (store_name(store), if filter.is_some() { EXAMINED_MAX } else { EVENTS_MAX });
-    let mut page = store::read(session, store, Read { limit: count, ..read }).await?;
+    let mut page = store::read(request.session, store, Read { limit: count, ..read }).await?;
     if let Some(filter) = filter {
         select(&mut page, store, filter).await;
     }
     let (scanned, remaining) = progress(&page, start, is_backward);
-    let (mut decoder, mut rows) = (Decoder::new(session, store), Vec::new());
+    let (mut decoder, mut rows) = (Decoder::new(request, store), Vec::new());
     for event in page.events {
         let content = event.content;
         let data = decoder.content(&content.data, limit).await;

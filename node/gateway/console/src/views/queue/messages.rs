@@ -117,8 +117,12 @@ impl Row {
     }
 }
 
-async fn rows(session: &Session, queue: &str, messages: &[(Message, DeliveryState)]) -> Vec<Row> {
-    let (mut decoder, mut rows) = (Decoder::new(session, queue), Vec::new());
+async fn rows(
+    request: &ViewRequest<'_>,
+    queue: &str,
+    messages: &[(Message, DeliveryState)],
+) -> Vec<Row> {
+    let (mut decoder, mut rows) = (Decoder::new(request, queue), Vec::new());
     for message in messages {
         rows.push(Box::pin(Row::of(&mut decoder, queue, message, PREVIEW_BYTES)).await);
     }
@@ -146,7 +150,7 @@ pub(super) async fn browse(request: &ViewRequest<'_>) -> Result<String, Error> {
     let scan = request.params::<ScanParams>()?.into_scan(session, ROWS_MAX).await?;
     let name = scan.queue.clone();
     let page = with_timeout(&name, session.scan_queue(scan)).await?;
-    part(&rows(session, &name, &page.messages).await, page.scanned, page.filter_errors, page.next)
+    part(&rows(request, &name, &page.messages).await, page.scanned, page.filter_errors, page.next)
 }
 
 /// Returns the messages that have arrived since the previous step. It skips what one step cannot
@@ -162,7 +166,7 @@ pub(super) async fn follow(request: &ViewRequest<'_>) -> Result<String, Error> {
     let page = with_timeout(&name, session.scan_queue(scan)).await?;
     let last = page.messages.last().and_then(|(message, _)| offset_of(&message.message_id));
     let next = last.map_or(end, |last| end.max(last.0 + 1));
-    part(&rows(session, &name, &page.messages).await, page.scanned, page.filter_errors, Some(next))
+    part(&rows(request, &name, &page.messages).await, page.scanned, page.filter_errors, Some(next))
 }
 
 /// Returns the ids of the matching messages, as one row. A page deletes by id, so that it deletes
@@ -194,7 +198,7 @@ pub(super) async fn summary(request: &ViewRequest<'_>) -> Result<String, Error> 
 
 pub(super) async fn detail(request: &ViewRequest<'_>) -> Result<String, Error> {
     let (MessageParams { name, .. }, found) = (request.params()?, find(request).await?);
-    let mut decoder = Decoder::new(request.session, &name);
+    let mut decoder = Decoder::new(request, &name);
     let row = Box::pin(Row::of(&mut decoder, &name, &found, DETAIL_BYTES)).await;
     let all = found.0.headers.iter().map(|header| (&header.name, header.value.as_ref()));
     to_json(&json!({ "message": row, "headers": headers(all) }))

@@ -127,7 +127,7 @@ impl Row {
 pub(super) async fn browse(request: &ViewRequest<'_>) -> Result<String, Error> {
     let browse = request.params::<ScanQuery>()?.into_browse()?;
     let page = request.session.browse_topic(&browse).await?;
-    let (mut decoder, mut rows) = (Decoder::new(request.session, &browse.topic), Vec::new());
+    let (mut decoder, mut rows) = (Decoder::new(request, &browse.topic), Vec::new());
     let deadline = Instant::now() + DECODING_MAX;
     for record in &page.records {
         rows.push(if Instant::now() < deadline {
@@ -184,7 +184,7 @@ async fn find(request: &ViewRequest<'_>, query: &RecordQuery) -> Result<FoundRec
 pub(super) async fn record(request: &ViewRequest<'_>) -> Result<String, Error> {
     let query: RecordQuery = request.params()?;
     let record = find(request, &query).await?;
-    let mut decoder = Decoder::new(request.session, &query.name);
+    let mut decoder = Decoder::new(request, &query.name);
     let row = Row::decoded(&mut decoder, &record, DETAIL_BYTES).await;
     let all = record.headers.iter().map(|header| (&header.name, header.value.as_ref()));
     json(&Row { headers: Some(headers(all)), ..row })

@@ -11,19 +11,27 @@ import { useQuery } from '../../router';
 import { useSession } from '../../session';
 import { QueueActions, Settings } from './actions';
 import { Messages } from './messages';
-import { length, type Queue } from './model';
+import { canBrowse, length, type Queue } from './model';
 import { Overview } from './overview';
 import { ActiveRedrive } from './redrives';
 import './queue.css';
 
+function usage(used: string, limit: string): VNode {
+  return (
+    <>
+      {used} <small class="queue-limit muted">of {limit}</small>
+    </>
+  );
+}
+
 /** Returns the usage of each limit that the queue has, counted as the limit counts it. */
-function limits({ stats, length_max = null, bytes_max = null }: Queue): [string, string][] {
-  const all: [string, string][] = [];
+function limits({ stats, length_max = null, bytes_max = null }: Queue): [string, VNode | string][] {
+  const all: [string, VNode | string][] = [];
   if (length_max !== null) {
-    all.push([`Length, of ${count(length_max)}`, count(stats?.counted_messages)]);
+    all.push(['Length', usage(count(stats?.counted_messages), count(length_max))]);
   }
   if (bytes_max === null) all.push(['Stored', bytes(stats?.bytes)]);
-  else all.push([`Size, of ${bytes(bytes_max)}`, bytes(stats?.counted_bytes)]);
+  else all.push(['Size', usage(bytes(stats?.counted_bytes), bytes(bytes_max))]);
   return all;
 }
 
@@ -49,15 +57,17 @@ type Tab = [string, () => VNode];
 
 function QueueTabs({ queue, revision }: { queue: Queue; revision: number }): VNode {
   const { session } = useSession();
-  const { is_dead_letter, stats, can } = queue;
+  const { is_dead_letter, stats } = queue;
   // Decided once, so that the page does not switch tabs when the last dead letter is gone.
-  const [hasDeadLetters] = useState(is_dead_letter && can.browse && !!stats && length(stats) > 0);
+  const [hasDeadLetters] = useState(
+    is_dead_letter && canBrowse(queue) && !!stats && length(stats) > 0,
+  );
   const overview: Tab = ['Overview', () => <Overview queue={queue} />];
   const settings: Tab = ['Settings', () => <Settings queue={queue} />];
   const messages: Tab = [
     is_dead_letter ? 'Dead letters' : 'Messages',
     () =>
-      can.browse ? (
+      canBrowse(queue) ? (
         <Contents>
           <Messages queue={queue} revision={revision} />
         </Contents>

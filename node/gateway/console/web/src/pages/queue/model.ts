@@ -56,8 +56,15 @@ export interface Queue {
   settings: Setting[];
   /** Newest first. */
   redrives: Redrive[] | null;
-  can: Record<'read' | 'browse' | 'redrive' | 'write' | 'alter' | 'delete', boolean>;
+  /** A node of an earlier release omits the optional fields. */
+  can: Record<'read' | 'write' | 'alter' | 'delete', boolean> & {
+    browse?: boolean;
+    redrive?: boolean;
+  };
 }
+
+export const canBrowse = ({ can }: Queue): boolean => can.browse ?? can.read;
+export const canRedrive = ({ can }: Queue): boolean => can.redrive ?? (can.read && can.write);
 
 export interface Message {
   id: string;

@@ -8,7 +8,7 @@ import { type Column, Table } from '../../components/table';
 import { Badges, ErrorText, Name, type Note } from '../../components/text';
 import { count, plural, time } from '../../format';
 import { useSession } from '../../session';
-import type { Queue, Redrive } from './model';
+import { canRedrive, type Queue, type Redrive } from './model';
 
 const LEVELS: Record<Redrive['status'], Note['level']> = {
   running: 'notice',
@@ -65,7 +65,7 @@ export function ActiveRedrive({ queue }: { queue: Queue }): VNode | null {
             </p>
             <button
               type="button"
-              disabled={!queue.can.redrive || session?.write_refusal !== null}
+              disabled={!canRedrive(queue) || session?.write_refusal !== null}
               onClick={cancel}
             >
               Cancel redrive
