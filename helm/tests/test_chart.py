@@ -197,7 +197,9 @@ def test_a_running_release_is_encrypted_step_by_step(tmp_path: Path) -> None:
         assert ("KONTIKI_INSECURE" in names) == (values != steps[-1])
         for later in steps[number + 2 :]:
             policies = '"(only|preferred)" to "(accepted|refused)"'
-            with pytest.raises(ValueError, match=f"{policies}: see docs/operate/kubernetes.md"):
+            with pytest.raises(
+                ValueError, match=f"{policies}: see docs/operate/kubernetes.md"
+            ):
                 render({"global": {"found": dict(objects)}, **later}, chart)
         found = dict(objects)
     # Both ways, where nodes have certificates; others know each other by a secret.
