@@ -1,6 +1,6 @@
 //! `kontiki group reset`: sets the committed offsets of a consumer group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
@@ -43,11 +43,10 @@ pub struct ResetArgs {
     /// Read the new offsets from a JSON file, as written by `group describe --output json`
     #[arg(long, value_name = "FILE", group = "where")]
     from_file: Option<PathBuf>,
-    /// Topics to reset [default: all partitions that the group reads; with --by, those with a
-    /// committed offset]
+    /// Topics to reset [default: all partitions with a committed offset]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with = "from_file")]
     topic: Vec<String>,
-    /// Partitions of --topic or --from-file to reset [default: all]
+    /// Partitions of the selected topics to reset [default: all]
     #[arg(long, value_name = "NUMBER,...", value_delimiter = ',', requires = "topic")]
     partition: Vec<u32>,
     /// Show the new offsets without committing them
@@ -135,7 +134,7 @@ async fn target_offsets(
     args: &ResetArgs,
     previous: &BTreeMap<PartitionKey, Option<u64>>,
 ) -> Result<BTreeMap<PartitionKey, u64>, CommandError> {
-    let mut requested: BTreeMap<PartitionKey, Option<u64>> = match &args.from_file {
+    let requested: BTreeMap<PartitionKey, Option<u64>> = match &args.from_file {
         Some(path) => {
             let name = path.display();
             let bytes = std::fs::read(path)
@@ -149,7 +148,6 @@ async fn target_offsets(
             .map(|at| (at, None))
             .collect(),
     };
-    requested.retain(|(_, number), _| args.partition.is_empty() || args.partition.contains(number));
     let keys: Vec<PartitionKey> = requested.keys().cloned().collect();
     let uncommitted = client.with_isolation(Isolation::ReadUncommitted);
     let (starts, stable_ends, ends) = (
@@ -193,15 +191,23 @@ async fn target_offsets(
     Ok(requested.into_iter().map(offset).collect())
 }
 
-/// Returns the partitions selected by `--topic` and `--partition`, or else those of the group.
+/// Returns the partitions selected by `--topic` and `--partition`, or all with a committed offset.
 async fn selected_partitions(
     client: &Client,
     args: &ResetArgs,
     previous: &BTreeMap<PartitionKey, Option<u64>>,
 ) -> Result<Vec<PartitionKey>, CommandError> {
     if args.topic.is_empty() {
-        // A shift needs an offset to start from.
-        let selected = previous.iter().filter(|(_, offset)| args.by.is_none() || offset.is_some());
+        let omitted = previous.iter().filter(|(_, offset)| offset.is_none());
+        let topics: BTreeSet<&str> = omitted.map(|(key, _)| key.0.as_str()).collect();
+        if args.from.is_some() && !topics.is_empty() {
+            output::notice(&format!(
+                "warning: partitions without a committed offset are not reset; to reset them, \
+                 repeat the command with --topic {}",
+                Vec::from_iter(topics).join(",")
+            ));
+        }
+        let selected = previous.iter().filter(|(_, offset)| offset.is_some());
         return Ok(selected.map(|(key, _)| key.clone()).collect());
     }
     let topics: Vec<&str> = args.topic.iter().map(String::as_str).collect();
