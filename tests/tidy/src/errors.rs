@@ -168,7 +168,10 @@ mod tests {
             undocumented(&repository).iter().map(Finding::to_string).collect();
         found.sort();
         assert_eq!(found.len(), 3, "{found:?}");
-        assert!(found[0].starts_with("docs/reference/errors.md:4: no error has code 7"), "{found:?}");
+        assert!(
+            found[0].starts_with("docs/reference/errors.md:4: no error has code 7"),
+            "{found:?}"
+        );
         assert!(found[2].contains("codes.rs:2: code 2 has no row"), "{found:?}");
         assert!(found[1].contains("code.rs:1: code 1000 has no row"), "{found:?}");
     }
