@@ -175,6 +175,7 @@ pub enum Request {
 
 /// One part of [`Response::Queues`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[expect(clippy::large_enum_variant, reason = "nearly all values are the large variant")]
 pub enum QueuePart {
     #[n(0)]
     Done(#[n(0)] QueueCounts),
