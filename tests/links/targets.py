@@ -1,4 +1,4 @@
-"""Measures the targets of docs/concepts/performance.md#links. A miss is no failure."""
+"""Measures links as README.md describes. A missed target is no failure."""
 
 import asyncio
 import os
