@@ -119,7 +119,7 @@ fn the_released_contract_metrics_and_alerts_still_exist() {
 #[test]
 fn new_incompatible_changes_have_a_reason() {
     let rows = released::unjustified_changes(
-        include_str!("../../../docs/operate/cluster.md"),
+        include_str!("../../../docs/operate/upgrade.md"),
         include_str!("../released/df33928/incompatible-changes.txt"),
     );
     assert!(
