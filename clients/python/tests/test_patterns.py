@@ -14,7 +14,7 @@ EXAMPLES = sorted((ROOT / "examples/patterns").glob("*.py"))
 
 def test_the_page_links_every_example():
     page = (ROOT / "docs/concepts/patterns.md").read_text()
-    linked = set(re.findall(r"\]\(\.\./examples/patterns/([^)]+)\)", page))
+    linked = set(re.findall(r"\]\(\.\./\.\./examples/patterns/([^)]+)\)", page))
     assert EXAMPLES and linked == {example.name for example in EXAMPLES}
 
 

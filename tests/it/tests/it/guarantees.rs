@@ -1,4 +1,4 @@
-//! Runs the Rust examples of `docs/concepts/guarantees.md`, and checks that the page shows only
+//! Runs the Rust examples of `docs/reference/guarantees.md`, and checks that the page shows only
 //! tested code. `scripts/examples` runs its Python example.
 
 use std::io;
@@ -165,7 +165,7 @@ async fn an_order_that_is_placed_twice_is_shipped_and_billed_once() {
 
 #[test]
 fn the_page_shows_the_tested_code() {
-    let page = include_str!("../../../../docs/concepts/guarantees.md");
+    let page = include_str!("../../../../docs/reference/guarantees.md");
     let python = include_str!("../../../../docs/clients/python/two_phase.py");
     for (language, source) in [("rust", include_str!("guarantees.rs")), ("python", python)] {
         let fence = format!("\n```{language}\n");
