@@ -1,6 +1,6 @@
 # Scales the Deployment `worker` by the depth of the queue `jobs`, in the Kontiki cluster of the
 # namespace `kontiki`. Requires KEDA, and a Prometheus that scrapes all nodes. See
-# docs/operate/kubernetes.md.
+# docs/reference/kubernetes.md.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:

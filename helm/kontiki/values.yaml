@@ -51,13 +51,14 @@ settings: {}
 tls:
   enabled: true
   # Policy for plaintext connections. Use "preferred", then "accepted", only while migrating a
-  # running release to TLS (see docs/operate/kubernetes.md); otherwise "refused".
+  # running release to TLS (see docs/reference/kubernetes.md); otherwise "refused".
   plainText: refused
   # Name of an existing Secret with tls.crt, tls.key and ca.crt.
   secretName: ""
   # A cert-manager issuer, instead of secretName. Example: {kind: ClusterIssuer, name: internal}.
   # If neither is set, the chart generates a CA and a certificate, and keeps them across upgrades.
-  # With either, administrators cannot log in with client certificates (see docs/operate/kubernetes.md).
+  # With either, administrators cannot log in with client certificates
+  # (see docs/reference/kubernetes.md).
   issuerRef: {}
   # Additional DNS names for the certificate. The names of the Services are always included.
   dnsNames: []
@@ -75,7 +76,7 @@ encryption:
   secretName: ""
 
 persistence:
-  # Volume size per node. To increase it later, see docs/operate/kubernetes.md.
+  # Volume size per node. To increase it later, see docs/reference/kubernetes.md.
   size: 10Gi
   # Storage class of the volumes. Default: the Kubernetes cluster's default class.
   storageClass: null

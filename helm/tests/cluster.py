@@ -246,7 +246,7 @@ class OwnSecrets:
         kubectl("apply", "-f", "-", stdin=json.dumps(secret | {"stringData": data}))
 
     def issue(self) -> None:
-        """With no more names than docs/operate/kubernetes.md asks for."""
+        """With no more names than docs/reference/kubernetes.md asks for."""
         names = [f"kontiki.{SPACE}.svc", f"*.kontiki-nodes.{SPACE}.svc"]
         files = self.authority.issue(names)
         self.apply("own-tls", {path.name: path.read_text() for path in files})

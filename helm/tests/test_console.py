@@ -11,7 +11,7 @@ from test_chart import run_in_pod
 def test_the_documented_values_mount_the_files_and_reach_the_provider(
     tmp_path: Path,
 ) -> None:
-    page = (CHART.parents[1] / "docs/operate/kubernetes.md").read_text()
+    page = (CHART.parents[1] / "docs/reference/kubernetes.md").read_text()
     blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
     [values] = [yaml.safe_load(it) for it in blocks if "oidc_client_id" in it]
     objects = render(values)
