@@ -53,19 +53,19 @@ def check_guide(folder):
         Cluster(folder / "cluster") as cluster,
         Guide("applications/webhooks.md", folder, cluster.variables(), ports) as guide,
     ):
-        guide.run("queue create shipments")
+        guide.run("queue create dispatches")
         file = folder / "links.toml"
         file.write_text(guide.block("[push.shipping]"))
         with (
             guide.start("receiver.py", "receiver", first) as receiver,
             guide.start("link run", "link") as link,
         ):
-            assert "running" in guide.run("queue send shipments")
+            assert "running" in guide.run("queue send dispatches")
             receiver.until(
                 "the webhook", lambda: "'order': 17" in receiver.log.read_text()
             )
-            send(cluster, "shipments", ["not JSON"])
-            until("a dead letter", lambda: count(cluster, "shipments.dead"))
+            send(cluster, "dispatches", ["not JSON"])
+            until("a dead letter", lambda: count(cluster, "dispatches.dead"))
             link.process.terminate()
             link.finish()
         guide.run("topic create signups")

@@ -1,4 +1,4 @@
-"""The routing of exchanges, as docs/applications/exchanges.md defines it."""
+"""The routing of exchanges, as docs/reference/exchanges.md defines it."""
 
 from dataclasses import dataclass, field
 

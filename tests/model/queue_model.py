@@ -1,4 +1,4 @@
-"""The expected contents of a queue, as docs/applications/queues.md defines them."""
+"""The expected contents of a queue, as docs/reference/queues.md defines them."""
 
 from dataclasses import dataclass, field
 from typing import Any, Literal

@@ -1,4 +1,4 @@
-"""The expected contents of a topic, as docs/applications/topics.md defines them.
+"""The expected contents of a topic, as docs/reference/topics.md defines them.
 
 Compaction and retention run in the background, so the model tracks what they may have
 removed by now, and separately what they must remove eventually.
