@@ -50,6 +50,11 @@ package: build ## Build a .deb package and a tarball
 image: ## Build a container image (compiles inside a container)
 	@scripts/image
 
+.PHONY: docs
+docs: ## Build the manual as a site with search, and print its address
+	@scripts/prepare docs
+	@scripts/docs build
+
 .PHONY: check
 check: ## Run the format check, lints and unit tests of changed crates; BASE=HEAD
 	@scripts/prepare lint
@@ -73,17 +78,18 @@ checks:
 .PHONY: test-all
 test-all: test ## Run all of the above, release build tests, long simulations and cargo-deny
 	@$(MAKE) --no-print-directory lint test-compat
-	BUILD=release scripts/test integration released tutorial python
+	BUILD=release scripts/test integration released tutorial python docs
 	BUILD=release scripts/test clients deployment
 	BUILD=release scripts/test differential
 	BUILD=release scripts/test applications
 	BUILD=release scripts/test scaling
 	BUILD=release scripts/test links diagnosis
+	BUILD=release scripts/test docs-reverse
 	BUILD=release scripts/test benchmarks
 	scripts/test deny long-simulation
 
 .PHONY: bench
-bench: build ## Run a short version of each benchmark; SAVE=yes updates docs/concepts/performance.md
+bench: build ## Run a short version of each benchmark; SAVE=yes updates node/bench/RESULTS.md
 	@$(RELEASE) scripts/bench $(if $(SAVE),--save)
 
 .PHONY: compare

@@ -49,7 +49,9 @@ def run(*command: str | Path) -> None:
 def documented() -> set[str]:
     """The names of all series, from the list for people."""
     names = set()
-    rows = "".join((ROOT / f"docs/reference/{it}.md").read_text() for it in ["metrics", "links"])
+    rows = "".join(
+        (ROOT / f"docs/reference/{it}.md").read_text() for it in ["metrics", "links"]
+    )
     for name, kind in re.findall(r"^\| `(\w+)` \| (\w+) \|", rows, re.MULTILINE):
         parts = ["_bucket", "_sum", "_count"] if kind == "histogram" else [""]
         names |= {name + part for part in parts}

@@ -26,7 +26,6 @@
 //! | `access` | authentication and authorization |
 //! | `limits` | users who exceed their quotas |
 //! | `listeners` | clients that connect through different listeners |
-//! | `manual` | the commands in the documentation |
 //! | `guarantees` | the examples of delivery guarantees in the documentation |
 //! | `membership` | adding and removing nodes under load |
 //! | `added_shards` | adding shards under load, and restoring the grown cluster |
@@ -79,7 +78,6 @@ mod invalid_requests;
 mod limits;
 mod links;
 mod listeners;
-mod manual;
 mod membership;
 mod node_failures;
 mod partition_moves;
