@@ -399,7 +399,7 @@ REFUSED = [
     ),
 ]
 
-# Decisions that docs/clients/kafka.md explains.
+# Decisions that docs/reference/kafka.md explains.
 DESIGN = [
     Intended(
         "One replica cannot meet min.insync.replicas=3. Kafka silently uses 1",
