@@ -147,6 +147,7 @@ nav:
           - reference/tracing.md
           - reference/webhooks.md
       - Clients and protocols:
+          - reference/compatibility.md
           - reference/python.md
           - reference/rust.md
           - reference/grpc.md
@@ -171,7 +172,6 @@ nav:
           - reference/diagnose.md
           - reference/cli.md
           - reference/apply.md
-          - reference/compatibility.md
           - reference/links.md
           - reference/sizing.md
   - Internals:
