@@ -85,6 +85,11 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
         files.append(File.generated(config, uri, abs_src_path=source))
 
 
+def on_page_markdown(markdown: str, **_: object) -> str:
+    """Removes rustdoc's attributes, as in `rust,no_run`: MkDocs would not recognize the fence."""
+    return re.sub(r"(?m)^( *```\w+),.*", r"\1", markdown)
+
+
 def on_page_content(html: str, page: Page, **_: object) -> str:
     if page.url.startswith("repository/"):
         page.meta["search"] = {"exclude": True}
