@@ -340,6 +340,20 @@ async def test_a_poll_is_repeated_until_its_task_commits(aio, name, in_task, cap
 
 
 @in_loop
+async def test_an_earlier_or_inner_loop_does_not_extend_a_commit(aio, name):
+    await aio.create_topic(name)
+    await aio.unit().produce(name, "a").produce(name, "b").produce(name, "c").commit()
+    async with aio.consumer(name, assign=[(name, 0)]) as consumer:
+        records = await consumer.poll()
+        assert [it.offset for it in records] == [0, 1, 2]
+        for record in records:
+            for other in records:
+                if other is records[-1]:
+                    await consumer.commit()
+            assert await aio.committed_offsets(name, name) == {0: record.offset + 1}
+
+
+@in_loop
 async def test_a_commit_within_a_loop_omits_the_rest_of_the_poll(aio, name):
     await aio.create_topic(name)
     await aio.unit().produce(name, "a").produce(name, "b").produce(name, "c").commit()

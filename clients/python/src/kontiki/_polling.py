@@ -58,22 +58,25 @@ class _Records(list[Record]):
     """The result of a poll. It notes how many records the furthest loop over it has reached."""
 
     reached = 0
-    # Whether a loop has run to its end, and the number of loops that are running.
+    # Whether a loop has run to its end.
     is_exhausted = False
-    loops = 0
+    # For each running loop, the number of records that it has reached.
+    loops: tuple[list[int], ...] = ()
     # The index of the first record whose processing may have been interrupted.
     interrupted_at: int | None = None
 
     def __iter__(self) -> Iterator[Record]:
-        self.loops += 1
+        position = [0]
+        self.loops += (position,)
         try:
             for count, record in enumerate(super().__iter__(), 1):
+                position[0] = count
                 if count > self.reached:
                     self.reached = count
                 yield record
             self.is_exhausted = True
         finally:
-            self.loops -= 1
+            self.loops = tuple(it for it in self.loops if it is not position)
 
 
 class BaseConsumer(ABC):

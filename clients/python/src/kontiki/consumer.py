@@ -140,7 +140,8 @@ class AsyncConsumer(BaseConsumer):
         self._note_cancellation()
         if self._reader is asyncio.current_task() and not self._is_interrupted():
             if self._result.loops:
-                self._mark_processed(self._count_before(self._result.reached))
+                reached = min(count for (count,) in self._result.loops)
+                self._mark_processed(self._count_before(reached))
             else:
                 self._take_back_unreached()
                 self._mark_processed()

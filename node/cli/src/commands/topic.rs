@@ -15,9 +15,14 @@ Settings (durations in milliseconds or with a unit: 12h, 7d; sizes in bytes or w
   retention_bytes     delete the oldest batches if a partition exceeds this; -1: unlimited (default)
   message_bytes_max   maximum size of a record batch (default 1048588, at most 67108864)
   durability          quorum-fsync (default) | quorum-memory | leader
+  compression         producer (default: as sent) | none | gzip | snappy | lz4 | zstd
   timestamp_type      create-time (default) | log-append-time
+  timestamp_ahead_ms_max, timestamp_behind_ms_max
+                      how far a timestamp may be ahead of or behind the append time; -1: unlimited
+                      (default: 1 hour ahead, unlimited behind)
   cleanup_policy      delete (default) | compact (keep the newest record per key) | compact,delete
                       | none (keep all records)
+  producers_max       idempotent producers whose state a partition keeps (default 5000)
   producer_expiry_ms  expire an idempotent producer after this idle time (default 604800000)
   event_store         true: an event store, see `kontiki event`; only at creation (default false)
   schema_subject      refuse values that do not match this subject, see `kontiki schema`

@@ -329,15 +329,20 @@ impl ValueReader {
         Ok(self.last.insert(schema))
     }
 
+    /// Whether a schema exists, even if the client may not read it.
+    pub(crate) fn is_registered(&self, key: SchemaKey, part: &str) -> bool {
+        self.find(key, part, &NameFilter::all()).is_some()
+    }
+
     /// Finds a schema in the context of the subject that the source requires, or else of the
     /// target. Without either, it searches like a deserializer.
-    fn find(&self, key: SchemaKey, part: &str) -> Option<SchemaInfo> {
+    fn find(&self, key: SchemaKey, part: &str, readable: &NameFilter) -> Option<SchemaInfo> {
         let context = self.schemas.node.catalog.read(|catalog| {
             let required = catalog.topic_named(&self.source).and_then(Topic::schema_subject);
             let subject = required.or(self.subject())?;
             Some(catalog.schemas().context_of(subject).unwrap_or_default().to_owned())
         });
-        let find = |subject: Option<&str>| self.schemas.find(key, subject, &self.readable);
+        let find = |subject: Option<&str>| self.schemas.find(key, subject, readable);
         if context.is_some() {
             return find(context.as_deref());
         }
@@ -346,7 +351,7 @@ impl ValueReader {
     }
 
     fn load(&mut self, key: SchemaKey, part: &str) -> Result<WriterSchema, ReadFailure> {
-        let found = self.find(key, part).filter(|found| {
+        let found = self.find(key, part, &self.readable).filter(|found| {
             found.versions.iter().any(|version| self.readable.allows(&version.subject))
         });
         let found = found.ok_or_else(|| {

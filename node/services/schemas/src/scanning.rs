@@ -8,7 +8,7 @@ use kontiki_shards::filters::YIELD_STEPS;
 use kontiki_shards::validator::{Decoded, Decoder, Headers, Undecodable};
 
 use crate::Schemas;
-use crate::reading::{StoredValue, ValueReader};
+use crate::reading::{ReadFailure, StoredValue, ValueReader};
 
 /// Larger keys and values are not decoded, because that would block the thread for too long.
 pub const STORED_BYTES_MAX: usize = 1 << 20;
@@ -75,7 +75,11 @@ fn decode(
             *steps += ((stored.bytes.len() + decoded.json.len()) / STEP_BYTES) as u64;
             decoded.json.into_owned()
         })),
-        Err(failure) if failure.unknown_schema.is_some() => Ok(None),
+        Err(ReadFailure { unknown_schema: Some(key), .. }) => {
+            *steps += LOOKUP_STEPS;
+            // On the stored bytes, a negated filter would select more once a permission is revoked.
+            if reader.is_registered(key, part) { Err(Undecodable) } else { Ok(None) }
+        }
         Err(_) => {
             // The work before the failure is unknown.
             *steps += YIELD_STEPS;

@@ -51,7 +51,7 @@ async fn queue_filters_decode_only_with_subjects_that_the_user_may_read() {
         [("allow all queue *", 0), ("allow read subject j*", 1), ("deny read subject job", 0)]
     {
         let user = ann(&node, &[rule]).await;
-        for filter in [FIELD, SEARCH] {
+        for filter in [FIELD, SEARCH, "!search('120')"] {
             assert_eq!(selected(&node, &user, filter).await, [count; 3], "{rule}: {filter}");
         }
     }

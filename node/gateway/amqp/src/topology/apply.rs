@@ -81,6 +81,7 @@ impl VirtualHost {
         let Some(queue) = self.find(name)?.filter(Queue::is_declared) else { return Ok(()) };
         let policy = self.policies().of_queue(name, queue.kind).definition;
         let before = queue.declaration.settings(self.name());
+        let is_first_policy = queue.declaration.policy.is_empty();
         let limits_ready = queue.declaration.limits_ready || self.supports_ready_limits(queue.kind);
         let declaration = Declaration { policy, limits_ready, ..queue.declaration };
         let mut set = declaration.settings(self.name());
@@ -93,6 +94,16 @@ impl VirtualHost {
         let reset = names.filter(|name| !set.contains_key(*name)).map(str::to_owned).collect();
         set.retain(|name, value| route.contains(&name.as_str()) || before.get(name) != Some(value));
         if queue.kind == QueueType::Stream {
+            if is_first_policy {
+                // A stream that is created from an export already has the values with which an
+                // operator overrode this policy.
+                let (current, _) = Box::pin(self.system.topic_settings(&queue.native)).await?;
+                for setting in current {
+                    if setting.is_overridden && before.get(setting.name) != Some(&setting.value) {
+                        set.remove(setting.name);
+                    }
+                }
+            }
             self.system.alter_topic(&queue.native, set, reset, false).await?;
             return self.mark_stream(&queue.native, &declaration).await;
         }

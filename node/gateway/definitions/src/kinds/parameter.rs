@@ -99,6 +99,15 @@ fn policy_risk(key: &ParameterKey, catalog: &Catalog) -> Option<String> {
     (is_policy && in_host.any(is_declared)).then(|| risk.to_owned())
 }
 
+/// Describes the risk of declaring an existing topic as a stream, which makes it follow policies.
+fn stream_risk(key: &ParameterKey, catalog: &Catalog) -> Option<String> {
+    let has_any = |kind| catalog.parameters().of(kind, Some(key.host.as_str())).next().is_some();
+    let is_at_risk = key.component == Component::Stream
+        && catalog.topic_named(&host::native(&key.host, &key.name)).is_some()
+        && (has_any(Component::Policy) || has_any(Component::OperatorPolicy));
+    is_at_risk.then(|| "policies set the retention of the existing topic".to_owned())
+}
+
 impl Object for Parameter {
     fn all(catalog: &Catalog) -> Vec<Self> {
         let of_kind = |(kind, component): (&'static str, Component)| {
@@ -138,6 +147,7 @@ impl Object for Parameter {
         let mut edit = Edit::between(old.as_ref().map(shown).as_ref(), &shown(&new), &[]);
         if old.as_ref() != Some(&new) {
             edit.report.data_loss.extend(policy_risk(&key, catalog));
+            edit.report.data_loss.extend(stream_risk(&key, catalog));
             if let Some(policy) = policy {
                 new["policy"] = policy;
             }

@@ -40,6 +40,13 @@ pub struct Subscription<const IS_FEED: bool> {
     event_types: Names,
     #[serde(default, skip_serializing_if = "is_default")]
     owner: Option<Owner>,
+    /// Whether a feed with wildcards reads every matching topic, whoever creates it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    no_owner: bool,
+}
+
+fn has_wildcards(pattern: &str) -> bool {
+    pattern.contains(['*', '#', '>'])
 }
 
 impl<const IS_FEED: bool> Subscription<IS_FEED> {
@@ -53,6 +60,8 @@ impl<const IS_FEED: bool> Subscription<IS_FEED> {
             Start::Earliest => Some("earliest".to_owned()),
             Start::Timestamp(ms) => Some(format!("@{ms}")),
         };
+        let can_have_owner = row.feed.is_some() && !is_exact && has_wildcards(&row.pattern);
+        let no_owner = can_have_owner && owner.is_none();
         Self {
             name: row.name.clone(),
             pattern: (!is_exact).then(|| row.pattern.clone()),
@@ -67,6 +76,7 @@ impl<const IS_FEED: bool> Subscription<IS_FEED> {
             streams: Names::of(events.stream),
             event_types: Names::of(events.event_type),
             owner: owner.map(|it| Owner::of(it, catalog)),
+            no_owner,
         }
     }
 
@@ -85,6 +95,13 @@ impl<const IS_FEED: bool> Subscription<IS_FEED> {
 
     /// An omitted owner is kept, so that replacing a feed does not widen what it reads.
     fn owner(&self, catalog: &Catalog) -> Result<Option<FeedOwner>, Refusal> {
+        if self.no_owner {
+            let is_valid = IS_FEED
+                && self.owner.is_none()
+                && self.pattern.as_deref().is_some_and(has_wildcards);
+            let refusal = || invalid("no_owner needs a [[feed]] with wildcards and without owner");
+            return is_valid.then_some(None).ok_or_else(refusal);
+        }
         let row = catalog.subscription_named(&self.name);
         let current = row.and_then(|row| row.feed.as_ref()?.owner.as_ref());
         match (&self.owner, IS_FEED && self.store.is_none()) {
@@ -141,7 +158,7 @@ impl<const IS_FEED: bool> Subscription<IS_FEED> {
     }
 }
 
-fn create(edit: &mut Edit, create: CreateSubscription) {
+fn create(edit: &mut Edit, create: CreateSubscription, no_owner: bool) {
     let CreateSubscription { name, pattern, syntax, filter, start, feed, .. } = create.clone();
     let new = NewSubscription { name, pattern, syntax, filter, start, if_not_exists: false };
     edit.step(Command::CreateSubscription(create), async move |session| match feed.map(|it| *it) {
@@ -153,7 +170,11 @@ fn create(edit: &mut Edit, create: CreateSubscription) {
         }
         Some(Feed { queue, events, owner, .. }) => {
             let feed = CreateFeed { subscription: new, queue, start_offset: None, events };
-            session.create_feed_for(feed, owner).await
+            if owner.is_some() || no_owner {
+                Box::pin(session.create_feed_for(feed, owner)).await
+            } else {
+                Box::pin(session.create_feed(feed)).await
+            }
         }
     });
 }
@@ -185,7 +206,7 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
         let found = catalog.subscription_named(&self.name);
         let Some(old) = found.map(|row| Self::of(row, catalog)) else {
             let mut edit = Edit::between(None, self, &["name"]);
-            create(&mut edit, command);
+            create(&mut edit, command, self.no_owner);
             return Ok(edit);
         };
         if old.queue.is_some() != IS_FEED {
@@ -197,6 +218,9 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
         let mut new = Self { from: old.from.clone(), syntax, ..self.clone() };
         (new.filter, new.filter_language) = filter::exported(command.filter.as_ref());
         new.owner = self.owner(catalog)?.map(|it| Owner::of(it, catalog));
+        new.no_owner |= old.no_owner
+            && new.owner.is_none()
+            && new.pattern.as_deref().is_some_and(has_wildcards);
         let (mut edit, name) = (Edit::between(Some(&old), &new, &[]), self.name());
         let label = std::mem::replace(&mut new.label, old.label.clone());
         if old != new {
@@ -205,7 +229,7 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
                 name,
                 "it is replaced and starts again, skipping or repeating records",
             );
-            create(&mut edit, command);
+            create(&mut edit, command, new.no_owner);
         } else if label != old.label {
             let command = Command::SetFeedLabel { name: name.clone(), label: label.clone() };
             edit.step(command, async move |session| session.set_feed_label(&name, label).await);

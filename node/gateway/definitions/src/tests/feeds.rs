@@ -1,6 +1,8 @@
 //! The owners of feeds.
 
 use kontiki_broker::access::NewUser;
+use kontiki_broker::feeds::{CreateFeed, EventFilter};
+use kontiki_broker::subscriptions::{NewSubscription, PatternSyntax, Start};
 use kontiki_state::catalog::FeedOwner;
 
 use super::*;
@@ -54,4 +56,52 @@ async fn the_feed_of_a_deleted_user_gets_no_new_owner() {
     for session in [&first, &second] {
         assert_eq!(owner(session).await, ("ann".to_owned(), false));
     }
+}
+
+/// Starts a node, and returns a session of the stored user "ann" with this role.
+async fn start_as_ann(role: &str) -> Session {
+    let audit = AuditFile::default();
+    let config = BrokerConfig { access: audit.options(), ..testing::start(&Disk::new(), 0) };
+    let node = TestNode::start(config).await;
+    let (name, password) = ("ann".to_owned(), String::new());
+    let ann = NewUser { name, password, roles: vec![role.to_owned()], quota: None };
+    Box::pin(node.session().create_user(ann)).await.unwrap();
+    let rules = "rule = [{ who = 'ann', allow = ['all'], kind = 'subscription', name = '*' }]";
+    converge(&node.session(), &texts(rules), None).await;
+    let login = node.broker.authenticator().authenticate(Credentials::Certificate("ann"), None);
+    node.broker.session(Listener::unnamed(Protocol::Grpc), login.await.unwrap().client)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_feed_belongs_to_the_stored_user_who_applies_it() {
+    let ann = Box::pin(start_as_ann("administrator")).await;
+    let file = "queue = [{ name = 'q' }]\nfeed = [{ name = 'f', queue = 'q', pattern = '*' }]";
+    converge(&ann, &texts(file), None).await;
+    assert_eq!(owner(&ann).await, ("ann".to_owned(), true));
+
+    // An exported feed without an owner does not get one.
+    let open = start().await;
+    converge(&open, &texts(&file.replace("'f'", "'g'")), None).await;
+    let original = exported(&open).await;
+    converge(&ann, &original, None).await;
+    let copied = exported(&ann).await;
+    assert!(original.iter().all(|it| copied.contains(it)), "{copied:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_administrator_chooses_the_owner() {
+    let ann = Box::pin(start_as_ann("writer")).await;
+    let subscription = NewSubscription {
+        name: "f".to_owned(),
+        pattern: "*".to_owned(),
+        syntax: PatternSyntax::Amqp,
+        filter: None,
+        start: Start::Latest,
+        if_not_exists: false,
+    };
+    let (queue, events) = ("q".to_owned(), EventFilter::default());
+    let feed = CreateFeed { subscription, queue, start_offset: None, events };
+    let error = Box::pin(ann.create_feed_for(feed, None)).await.unwrap_err();
+    assert_eq!(error.kind, Kind::Denied);
+    assert!(error.detail.contains("choose the owner"), "{}", error.detail);
 }

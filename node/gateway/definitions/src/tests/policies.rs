@@ -44,3 +44,29 @@ async fn an_earlier_export_does_not_revert_a_policy() {
     assert_eq!(catalog.topic_named("log").unwrap().settings().retention_ms, 7_200_000);
     assert_eq!(catalog.exchange("in").unwrap().alternate.as_deref(), Some("b"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn declaring_an_existing_topic_as_a_stream_under_a_policy_needs_consent() {
+    let node = TestNode::start(testing::start(&Disk::new(), 1_000_000)).await;
+    let (session, file) = (node.session(), texts(OBJECTS));
+    set_policy(&node, json!({ "max-age": "1h" })).await;
+    let (stream, others): (Vec<_>, Vec<_>) = file.into_iter().partition(|it| it.contains("stream"));
+    converge(&session, &others, None).await;
+    apply(&session, &stream[0], false, false).await.unwrap_err();
+    assert_eq!(converge(&session, &stream, None).await[0].report.data_loss.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_stream_keeps_the_retention_that_overrides_its_policy() {
+    let node = TestNode::start(testing::start(&Disk::new(), 1_000_000)).await;
+    let session = node.session();
+    let policy = json!({ "max-age": "1h", "max-length-bytes": 9_000_000 });
+    set_policy(&node, policy.clone()).await;
+    let changes = converge(&session, &texts(&OBJECTS.replace("-1", "'30d'")), None).await;
+    assert!(changes.iter().all(|it| it.report.data_loss.is_empty()), "{changes:#?}");
+    let file = exported(&session).await;
+    set_policy(&node, policy).await;
+    assert_eq!(exported(&session).await, file);
+    let settings = copy(&session).await.unwrap().topic_named("log").unwrap().settings();
+    assert_eq!((settings.retention_ms, settings.retention_bytes), (2_592_000_000, 9_000_000));
+}
