@@ -1,4 +1,4 @@
-"""The expected contents of the event store, as docs/reference/events.md defines them."""
+"""The expected event store, as docs/reference/events.md defines them."""
 
 from collections import defaultdict
 from dataclasses import dataclass, field
