@@ -8,7 +8,7 @@ use kontiki_state::settings::Overrides;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::three_nodes;
-use super::groups::{assigned, join_as, offset};
+use super::groups::{join_as, offset};
 use super::node::{BEGIN_MS, TestNode, record};
 use super::routes::ann;
 use crate::diagnosis::{Finding, Query};
@@ -169,7 +169,9 @@ async fn groups_that_do_not_advance_and_open_transactions_have_findings() {
     session.add_group_to_transaction("payments", producer, "other").await.unwrap();
     let stay = async {
         loop {
-            tokio::join!(assigned(&mut member), assigned(&mut switched));
+            member.renew_session();
+            switched.renew_session();
+            tokio::try_join!(member.next(), switched.next()).unwrap();
         }
     };
     let advance = async {

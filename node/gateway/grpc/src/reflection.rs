@@ -279,7 +279,7 @@ mod tests {
                 "5: extension of \"\" not found",
                 "kontiki/v1/queue.proto",
                 "kontiki/v1/errors.proto",
-                "19",
+                "20",
                 "3: message_request is not set",
             ]
         );

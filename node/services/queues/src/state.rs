@@ -127,6 +127,7 @@ impl QueueEvents for Events {
         // The queue may return within one term, after other shards have served it.
         self.consumers.reset(shard, queue);
         self.parked.changed().insert(queue);
+        self.trends.note_move(shard);
     }
 
     fn submitted(&self, replica: &Shard, brings: ConsumerWakeup) {

@@ -121,6 +121,8 @@ struct ShardRecordings {
     queues: BTreeMap<PartitionId, Recording>,
     /// When the samples of idle queues were last freed.
     swept_ms: i64,
+    /// Whether a partition has moved since the last update.
+    has_move: bool,
 }
 
 impl ShardRecordings {
@@ -162,7 +164,12 @@ impl Trends {
             marks: Marks::of(state),
         };
         let all = queues.map(|(queue, state)| (queue, start(state))).collect();
-        self.lock().insert(shard, ShardRecordings { queues: all, swept_ms: 0 });
+        self.lock().insert(shard, ShardRecordings { queues: all, ..ShardRecordings::default() });
+    }
+
+    /// Notes that the next update may include a queue that has moved here.
+    pub(crate) fn note_move(&self, shard: ShardId) {
+        self.lock().entry(shard).or_default().has_move = true;
     }
 
     /// Records the states of changed queues. A deleted queue has no state.
@@ -175,12 +182,15 @@ impl Trends {
         let mut shards = self.lock();
         let recordings = shards.entry(shard).or_default();
         recordings.sweep(time_ms);
+        let has_move = std::mem::take(&mut recordings.has_move);
         let all = &mut recordings.queues;
         for (queue, state) in queues {
             match state {
                 Some(state) => {
-                    // A queue that has moved here brings totals that are not recent.
-                    let start = || Recording { marks: Marks::of(state), ..Recording::default() };
+                    // A queue that has moved here brings totals that are not recent. Those of a
+                    // new queue are: its first commands may already have dropped messages.
+                    let marks = || if has_move { Marks::of(state) } else { Marks::default() };
+                    let start = || Recording { marks: marks(), ..Recording::default() };
                     let recording = all.entry(queue).or_insert_with(start);
                     recording.record(time_ms, applied(state));
                     recording.marks.record(time_ms, state);

@@ -179,7 +179,8 @@ async fn a_user_who_may_only_browse_gets_messages_without_consuming_them() {
     use kontiki_broker::access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
 
     let node = node().await;
-    node.call(ROOT, "PUT users/ann", json!({ "password": "pear", "tags": "management" })).await;
+    node.call(ROOT, "PUT users/ann", json!({ "password": "ripe pears", "tags": "management" }))
+        .await;
     node.call(ROOT, "PUT queues/%2F/jobs", json!({ "durable": true })).await;
     node.call(ROOT, "POST exchanges/%2F/amq.default/publish", message("jobs")).await;
     let rule = Rule {
@@ -192,13 +193,13 @@ async fn a_user_who_may_only_browse_gets_messages_without_consuming_them() {
     node.session().add_rule(rule).await.unwrap();
     let get = async |mode: &str| {
         let body = json!({ "count": 5, "ackmode": mode, "encoding": "auto" });
-        node.call(ANN, "POST queues/%2F/jobs/get", body).await
+        node.call("ann:ripe pears", "POST queues/%2F/jobs/get", body).await
     };
     eventually("the rule applies", async || get("ack_requeue_true").await.0 == 200).await;
     for mode in ["ack_requeue_false", "reject_requeue_false"] {
         assert_eq!(get(mode).await.0, 401, "{mode}");
     }
-    assert_eq!(node.call(ANN, "DELETE queues/%2F/jobs/contents", "").await.0, 401);
+    assert_eq!(node.call("ann:ripe pears", "DELETE queues/%2F/jobs/contents", "").await.0, 401);
     let (_, found) = get("ack_requeue_true").await;
     assert_eq!((&found[0]["redelivered"], &found[0]["message_count"]), (&json!(false), &json!(0)));
 }
