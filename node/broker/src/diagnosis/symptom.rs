@@ -44,7 +44,8 @@ kinds! {
     MissingTarget "missing_target" Queue "no dead-letter queue" "Missing dead-letter queues"
         "Create it, or change `dead_letter`.",
     GroupStopped "group_stopped" Group "no consumer" "Groups without a consumer"
-        "Start its consumers, or delete the group if it is no longer used.",
+        "Start its consumers, or delete the group if it is no longer used. A group that a link \
+         copies from Kafka must stay stopped until the cutover.",
     GroupStalled "group_stalled" Group "stalled" "Stalled groups"
         "Check the member's log, and look for an open transaction. To skip a record, stop the \
          members and reset the offset.",

@@ -24,7 +24,7 @@
 //! | [`messages`], [`inspection`] | ids, receipts and broker headers; scans and summaries |
 //! | `aliases`, `recipient` | the ids and consumers that a tracked queue records |
 //! | `serve`, `background` | request handling and background tasks on the leader |
-//! | `outcomes` | whether a queue's consumers make progress |
+//! | `outcomes`, `marks` | whether a queue's consumers make progress |
 //! | `gauges`, `metrics`, `traffic`, `trend` | metrics and message rates |
 
 #![recursion_limit = "256"]
@@ -46,6 +46,7 @@ mod leased;
 mod limits;
 mod list;
 mod lookup;
+mod marks;
 pub mod messages;
 mod metrics;
 mod origins;

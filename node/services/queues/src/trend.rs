@@ -14,7 +14,7 @@ use kontiki_shards::wire::QueueCounts;
 use kontiki_state::queue::QueueState;
 use kontiki_storage::id::{PartitionId, ShardId};
 
-use crate::outcomes::Marks;
+use crate::marks::Marks;
 
 const SECOND_MS: i64 = 1_000;
 /// Rates are averaged over this time, plus the current second.
