@@ -62,7 +62,13 @@ async fn a_new_stream_keeps_the_retention_that_overrides_its_policy() {
     let session = node.session();
     let policy = json!({ "max-age": "1h", "max-length-bytes": 9_000_000 });
     set_policy(&node, policy.clone()).await;
-    let changes = converge(&session, &texts(&OBJECTS.replace("-1", "'30d'")), None).await;
+    // The export of a declared stream has all fields.
+    let stream = json!({
+        "arguments": {}, "auto_delete": false, "default_priorities": false, "durable": true,
+        "kind": "stream", "owner": null,
+    });
+    let objects = OBJECTS.replace(r#"{"kind":"stream"}"#, &stream.to_string());
+    let changes = converge(&session, &texts(&objects.replace("-1", "'30d'")), None).await;
     assert!(changes.iter().all(|it| it.report.data_loss.is_empty()), "{changes:#?}");
     let file = exported(&session).await;
     set_policy(&node, policy).await;
