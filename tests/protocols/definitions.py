@@ -22,7 +22,8 @@ from _node import KONTIKI, node
 # The module's type hints do not export its classes.
 admin: Any = confluent_kafka.admin
 
-GUIDE = Path(__file__).parents[2] / "docs/operate/apply.md"
+DOCS = Path(__file__).parents[2] / "docs"
+PAGES = ["operate/apply.md", "reference/apply.md"]
 FLAGS = ["--set=storage.free_bytes_min=0", "--set=segments.preallocate=false"]
 TOPIC = "arn:aws:sns:us-east-1:000000000000:news"
 POLICY = {"pattern": "^work", "definition": {"max-length": 500}}
@@ -178,12 +179,13 @@ def use(it: Cluster, file: str) -> None:
 
 
 def edit(it: Cluster, file: str) -> None:
-    shorter = file.replace('"30d"', '"1d"') + '[[queue]]\nname = "shop.refunds"\n'
-    assert it.run("apply - --dry-run", shorter) == blocks("text")[0]
+    shorter = file.replace('"30d"', '"1d"')
+    assert it.run("apply - --dry-run", shorter) == blocks("text")[1]
+    shorter += '[[queue]]\nname = "shop.refunds"\n'
     assert "nothing was changed" in it.run("apply -", shorter, status=4)
     wrong = blocks("toml")[0].replace('billing"\nkey', 'biling"\nkey')
     errors = it.run("apply -", wrong + '[[topic]]\nname = "new"\n', status=2)
-    assert errors.replace("standard input", "definitions.toml") == blocks("text")[1]
+    assert errors.replace("standard input", "definitions.toml") == blocks("text")[2]
     assert it.run("export") == file
     it.run("apply - --allow-data-loss", shorter)
     assert "deleted 0" in it.run("apply -", file)
@@ -205,7 +207,8 @@ def edit(it: Cluster, file: str) -> None:
 
 
 def blocks(language: str) -> list[str]:
-    return re.findall(f"```{language}\n(.*?)```", GUIDE.read_text(), re.DOTALL)
+    text = "".join((DOCS / it).read_text() for it in PAGES)
+    return re.findall(f"```{language}\n(.*?)```", text, re.DOTALL)
 
 
 with tempfile.TemporaryDirectory() as one, node(Path(one), FLAGS) as environment:
