@@ -193,6 +193,8 @@ impl FeatureLevel {
     pub const BROWSING: Self = Self(9);
     /// The feature level from which the filters of queues decode values and can search for text.
     pub const DECODING_FILTERS: Self = Self(9);
+    /// The feature level at which a policy keeps the overrides in an AMQP stream's declaration.
+    pub const STREAM_OVERRIDES: Self = Self(9);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(9);
 }

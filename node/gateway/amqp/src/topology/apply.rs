@@ -83,7 +83,8 @@ impl VirtualHost {
         let before = queue.declaration.settings(self.name());
         let is_first_policy = queue.declaration.policy.is_empty();
         let limits_ready = queue.declaration.limits_ready || self.supports_ready_limits(queue.kind);
-        let declaration = Declaration { policy, limits_ready, ..queue.declaration };
+        let mut declaration = Declaration { policy, limits_ready, ..queue.declaration };
+        let overridden = std::mem::take(&mut declaration.overridden);
         let mut set = declaration.settings(self.name());
         // If the policy changes the dead-letter exchange or routing key, replace both. Mixing a new
         // one with an old one could route dead letters somewhere that nobody authorized.
@@ -97,6 +98,7 @@ impl VirtualHost {
             if is_first_policy {
                 // A stream that is created from an export already has the values with which an
                 // operator overrode this policy.
+                set.retain(|name, _| !overridden.contains(name));
                 let (current, _) = Box::pin(self.system.topic_settings(&queue.native)).await?;
                 for setting in current {
                     if setting.is_overridden && before.get(setting.name) != Some(&setting.value) {

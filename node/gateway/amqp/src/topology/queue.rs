@@ -57,6 +57,10 @@ pub(super) struct Declaration {
     pub(super) arguments: Arguments,
     /// The definition of the RabbitMQ policy that was last applied to this queue.
     pub(super) policy: Arguments,
+    /// For a stream that was created from an export: the topic settings that its first policy must
+    /// not change, because an operator had overridden that policy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) overridden: Vec<String>,
     /// Whether this quorum queue supports message priorities even without `x-max-priority`. False
     /// if it was declared before the cluster's feature level allowed that.
     pub(super) default_priorities: bool,

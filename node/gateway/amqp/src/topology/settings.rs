@@ -6,6 +6,7 @@ use kontiki_broker::host;
 use kontiki_broker::queues::{
     AT_LEAST_ONCE_LABEL, CONSUMED_LABEL, EMPTY_KEY_LABEL, QueueSettings, STRICT_CYCLES_LABEL,
 };
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::policy::stricter;
@@ -148,6 +149,27 @@ pub fn stream_settings(declaration: &str) -> Option<[BTreeMap<String, String>; 2
     let with_policy = declaration.settings(host::DEFAULT);
     declaration.policy.clear();
     Some([with_policy, declaration.settings(host::DEFAULT)])
+}
+
+/// Returns a stream's declaration with its defaults, which the gateway also stores.
+///
+/// # Errors
+/// The document is not the declaration of a stream.
+pub fn normalize_stream(document: &Value) -> Result<Value, serde_json::Error> {
+    let declaration = Declaration::deserialize(document)?;
+    let wrong = |text: String| Err(serde::de::Error::custom(text));
+    if declaration.kind != QueueType::Stream {
+        return wrong(r#"expected "kind":"stream""#.to_owned());
+    }
+    let is_retention = |name: &str| matches!(name, "retention_ms" | "retention_bytes");
+    if let Some(name) = declaration.overridden.iter().find(|name| !is_retention(name)) {
+        return wrong(format!("overridden has {name:?}, expected retention_ms or retention_bytes"));
+    }
+    // Unknown fields stay, so that a plan shows them.
+    let mut all = document.as_object().cloned().unwrap_or_default();
+    all.remove("overridden");
+    all.extend(Arguments::deserialize(serde_json::to_value(declaration)?)?);
+    Ok(all.into())
 }
 
 /// Derives AMQP arguments from the settings of a queue created through another protocol.

@@ -1,12 +1,13 @@
 //! AMQP virtual hosts and their permissions, policies, limits and stream declarations. Global
 //! parameters are omitted, because they may contain credentials.
 
-use kontiki_amqp::topology::Policy;
+use kontiki_amqp::topology::{Policy, normalize_stream};
 use kontiki_broker::access::Permission;
-use kontiki_state::catalog::{self, Catalog, Command, Component, ParameterKey, host};
+use kontiki_state::catalog::{self, Catalog, Command, Component, FeatureLevel, ParameterKey, host};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
+use super::topic::{implicit_overrides, is_set_by_policy};
 use super::{DECLARATION, is_default, undefined};
 use crate::edit::{Edit, Object, Refusal, at, invalid};
 
@@ -19,6 +20,11 @@ const COMPONENTS: [(&str, Component); 6] = [
     ("limit", Component::Limit),
     ("stream", Component::Stream),
 ];
+
+/// The field of a stream's declaration with the policy that the AMQP gateway last applied.
+const POLICY: &str = "policy";
+/// The field of a stream's declaration with the settings that its first policy must not change.
+const OVERRIDDEN: &str = "overridden";
 
 /// The definition of a parameter.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -62,7 +68,10 @@ impl Parameter {
             }
             Component::Limit if document.is_i64() => Ok(document),
             Component::Limit => Err(wrong(&"expected an integer")),
-            Component::Host | Component::Stream if document.is_object() => Ok(document),
+            Component::Host if document.is_object() => Ok(document),
+            Component::Stream if document.is_object() => {
+                normalize_stream(&document).map_err(|error| wrong(&error))
+            }
             Component::Host | Component::Stream | Component::Global => {
                 Err(wrong(&"expected a JSON object"))
             }
@@ -74,16 +83,51 @@ fn stored(key: &ParameterKey, catalog: &Catalog) -> Option<Value> {
     catalog.parameters().get(key).map(|row| serde_json::from_str(&row.value).unwrap_or_default())
 }
 
-/// Removes the policy that the AMQP gateway last applied from a stream's declaration. It is the
-/// gateway's state, and is neither exported nor changed.
-fn take_policy(key: &ParameterKey, document: &mut Value) -> Option<Value> {
-    document.as_object_mut().filter(|_| key.component == Component::Stream)?.remove("policy")
+/// Removes these fields from a stream's declaration, and returns them.
+fn take(key: &ParameterKey, document: &mut Value, fields: &[&str]) -> Map<String, Value> {
+    match document.as_object_mut().filter(|_| key.component == Component::Stream) {
+        Some(all) => fields.iter().filter_map(|field| all.remove_entry(*field)).collect(),
+        None => Map::new(),
+    }
 }
 
 fn exported(key: &ParameterKey, catalog: &Catalog) -> String {
     let mut document = stored(key, catalog).unwrap_or_default();
-    take_policy(key, &mut document);
+    if key.component == Component::Stream
+        && document.is_object()
+        && let Some(topic) = catalog.topic_named(&host::native(&key.host, &key.name))
+    {
+        let overridden = implicit_overrides(topic, &document.to_string());
+        if !overridden.is_empty() {
+            document[OVERRIDDEN] = overridden.into();
+        }
+    }
+    take(key, &mut document, &[POLICY]);
+    document.sort_all_objects();
     document.to_string()
+}
+
+/// Refuses overrides that would have no effect, because the policy may delete records sooner.
+fn check_overrides(key: &ParameterKey, stream: &Value, catalog: &Catalog) -> Result<(), Refusal> {
+    let topic = catalog.topic_named(&host::native(&key.host, &key.name));
+    let is_supported =
+        catalog.cluster().is_none_or(|it| it.feature_level >= FeatureLevel::STREAM_OVERRIDES);
+    for name in stream[OVERRIDDEN].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        if topic.is_some_and(|row| is_set_by_policy(row, name, catalog)) {
+            return Err(invalid(format!(
+                "value lists {name} as overridden, but a policy has already set it: override it \
+                 with `kontiki topic alter`, or remove it from the list"
+            )));
+        }
+        if !is_supported && stored(key, catalog).is_none_or(|old| !has_policy(&old)) {
+            return Err(invalid("value: overridden needs feature level 9: finish the upgrade"));
+        }
+    }
+    Ok(())
+}
+
+fn has_policy(stream: &Value) -> bool {
+    stream[POLICY].as_object().is_some_and(|policy| !policy.is_empty())
 }
 
 /// Describes the risk of changing a policy, if its virtual host has queues or streams that follow
@@ -141,15 +185,22 @@ impl Object for Parameter {
             return Err(undefined("vhost", &key.host));
         }
         let (mut old, mut new) = (stored(&key, catalog), self.document(key.component)?);
-        let policy = old.as_mut().and_then(|old| take_policy(&key, old));
-        take_policy(&key, &mut new);
+        if key.component == Component::Stream {
+            old = old.map(|old| normalize_stream(&old).unwrap_or(old));
+            check_overrides(&key, &new, catalog)?;
+        }
+        // The gateway maintains these fields. A file can list overrides until a policy applies.
+        let fields: &[&str] =
+            if old.as_ref().is_some_and(has_policy) { &[POLICY, OVERRIDDEN] } else { &[POLICY] };
+        let state = old.as_mut().map(|old| take(&key, old, fields)).unwrap_or_default();
+        take(&key, &mut new, fields);
         let shown = |value: &Value| json!({ "value": value });
         let mut edit = Edit::between(old.as_ref().map(shown).as_ref(), &shown(&new), &[]);
         if old.as_ref() != Some(&new) {
             edit.report.data_loss.extend(policy_risk(&key, catalog));
             edit.report.data_loss.extend(stream_risk(&key, catalog));
-            if let Some(policy) = policy {
-                new["policy"] = policy;
+            for (field, value) in state {
+                new[field] = value;
             }
             let parameter = catalog::Parameter { key, value: new.to_string() };
             let command = Command::SetParameter(parameter.clone());

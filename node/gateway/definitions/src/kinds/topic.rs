@@ -84,6 +84,23 @@ fn without_policy(row: &catalog::Topic, catalog: &Catalog) -> Map {
     all
 }
 
+/// Returns the settings that override a stream's policy with the declared or the default value.
+/// The exported topic does not show that they are overrides.
+pub(super) fn implicit_overrides(row: &catalog::Topic, declaration: &str) -> Vec<String> {
+    let all = explicit(&row.overrides);
+    let [mut applied, declared] = stream_settings(declaration).unwrap_or_default();
+    applied.retain(|name, value| {
+        let declared = declared.get(name);
+        declared != Some(value) && all.get(name).is_none_or(|current| Some(current) == declared)
+    });
+    applied.into_keys().collect()
+}
+
+/// Whether a RabbitMQ policy has replaced a stream's declared value of this setting.
+pub(super) fn is_set_by_policy(row: &catalog::Topic, name: &str, catalog: &Catalog) -> bool {
+    without_policy(row, catalog).get(name) != explicit(&row.overrides).get(name)
+}
+
 /// Returns the settings to store. Those that `wanted` leaves as exported keep a policy's value.
 fn with_policy(mut wanted: Map, row: &catalog::Topic, catalog: &Catalog) -> Map {
     let (exported, mut kept) = (without_policy(row, catalog), explicit(&row.overrides));

@@ -62,17 +62,58 @@ async fn a_new_stream_keeps_the_retention_that_overrides_its_policy() {
     let session = node.session();
     let policy = json!({ "max-age": "1h", "max-length-bytes": 9_000_000 });
     set_policy(&node, policy.clone()).await;
-    // The export of a declared stream has all fields.
-    let stream = json!({
-        "arguments": {}, "auto_delete": false, "default_priorities": false, "durable": true,
-        "kind": "stream", "owner": null,
-    });
-    let objects = OBJECTS.replace(r#"{"kind":"stream"}"#, &stream.to_string());
-    let changes = converge(&session, &texts(&objects.replace("-1", "'30d'")), None).await;
+    let changes = converge(&session, &texts(&OBJECTS.replace("-1", "'30d'")), None).await;
     assert!(changes.iter().all(|it| it.report.data_loss.is_empty()), "{changes:#?}");
     let file = exported(&session).await;
     set_policy(&node, policy).await;
     assert_eq!(exported(&session).await, file);
     let settings = copy(&session).await.unwrap().topic_named("log").unwrap().settings();
     assert_eq!((settings.retention_ms, settings.retention_bytes), (2_592_000_000, 9_000_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_export_keeps_overrides_that_equal_the_declared_or_the_default_value() {
+    let policy = json!({ "max-age": "1h", "max-length-bytes": 9_000_000 });
+    let retention = async |node: &TestNode| {
+        let settings = copy(&node.session()).await.unwrap().topic_named("log").unwrap().settings();
+        (settings.retention_ms, settings.retention_bytes)
+    };
+    for (name, value) in
+        [("retention_ms", Some("-1")), ("retention_ms", None), ("retention_bytes", None)]
+    {
+        let old = TestNode::start(testing::start(&Disk::new(), 1_000_000)).await;
+        converge(&old.session(), &texts(OBJECTS), None).await;
+        set_policy(&old, policy.clone()).await;
+        let set = value.iter().map(|it| (name.to_owned(), (*it).to_owned())).collect();
+        let reset = value.is_none().then(|| name.to_owned()).into_iter().collect();
+        old.session().alter_topic("log", set, reset, false).await.unwrap();
+        let file = exported(&old.session()).await;
+
+        let new = TestNode::start(testing::start(&Disk::new(), 1_000_000)).await;
+        converge(&new.session(), &file, None).await;
+        assert_eq!(exported(&new.session()).await, file);
+        set_policy(&new, policy.clone()).await;
+        assert_eq!(retention(&new).await, retention(&old).await, "{name} = {value:?}");
+        assert_eq!(exported(&new.session()).await, file);
+        for node in [&old, &new] {
+            assert!(converge(&node.session(), &file, None).await.is_empty());
+            set_policy(node, json!({ "max-age": "2h", "max-length-bytes": 8_000_000 })).await;
+            assert_eq!(retention(node).await, (7_200_000, 8_000_000));
+            let errors = plan(&node.session(), &file, None).await.unwrap().unwrap_err();
+            assert!(format!("{errors:?}").contains("a policy has already set it"), "{errors:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_with_another_kind_or_an_unknown_override_is_refused() {
+    let session = start().await;
+    for (fields, expected) in [
+        (r#""kind":"quorum""#, "value: expected"),
+        (r#""kind":"stream","overridden":["max-age"]"#, "expected retention_ms"),
+    ] {
+        let file = texts(&OBJECTS.replace(r#""kind":"stream""#, fields));
+        let errors = plan(&session, &file, None).await.unwrap().unwrap_err();
+        assert!(format!("{errors:?}").contains(expected), "{errors:?}");
+    }
 }
