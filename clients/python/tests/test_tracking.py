@@ -79,3 +79,18 @@ def test_a_queue_reports_its_processing(client, name):
     assert 0.05 < info.average_processing_time < time.monotonic() - started + 1
     with pytest.raises(kontiki.NotFoundError):
         client.describe_processing(f"{name}-unknown")
+
+
+def test_workers_with_one_name_have_different_consumer_ids(client, name):
+    client.create_queue(name, settings=TRACKED)
+    longest, consumers = "é" * 32, set()
+    for _ in range(2):
+        sent = client.send(name, "a")
+        with client.worker(name, lambda _: None, name=longest):
+            wait_until(lambda it=sent: client.where(it).messages[0].state == "removed")
+        steps = client.where(sent).messages[0].steps
+        consumers |= {step.consumer for step in steps if step.kind == "delivered"}
+    assert [it.partition("-")[0] for it in consumers] == [longest] * 2
+    for create in (client.worker, client.serve):
+        with pytest.raises(kontiki.InvalidError, match="name has 65 bytes, expected 1 to 64"):
+            create(name, lambda _: "", name=longest + "x")

@@ -20,6 +20,7 @@ from kontiki.v1 import queue_pb2 as pb
 # Also the longest time for which an idle worker delays `stop`.
 _RECEIVE_SECONDS = 0.5
 _MESSAGES_PER_CALL = 1000
+_NAME_BYTES_MAX = 64
 
 
 class Reject(Exception):
@@ -52,9 +53,16 @@ class BaseWorker(ABC):
         lease: float,
         convert: Conversion | None = None,
         replies: bool = False,
+        name: str = "python",
     ) -> None:
         if not 1 <= concurrency <= _MESSAGES_PER_CALL:
             raise InvalidError(f"concurrency is {concurrency}, expected 1 to {_MESSAGES_PER_CALL}")
+        if not 1 <= len(name.encode()) <= _NAME_BYTES_MAX:
+            raise InvalidError(
+                f"name has {len(name.encode())} bytes, expected 1 to {_NAME_BYTES_MAX}"
+            )
+        # Unique, because workers with the same id would all be a queue's single active consumer.
+        self._consumer = f"{name}-{uuid.uuid4().hex}"
         self._connection = connection
         self._calls = AsyncQueueCalls(connection)
         self._queue = queue
@@ -103,7 +111,6 @@ class BaseWorker(ABC):
         return self._concurrency - len(self._held)
 
     async def _dispatch(self, start: Callable[[Work[None]], object]) -> None:
-        consumer = f"python-{uuid.uuid4().hex}"
         while not self._stopped.is_set():
             with self._changed:
                 if not (free := self._free()):
@@ -115,7 +122,7 @@ class BaseWorker(ABC):
                     max_messages=free,
                     wait=_RECEIVE_SECONDS,
                     lease=self._lease,
-                    consumer=consumer,
+                    consumer=self._consumer,
                     convert=self._convert,
                 )
             except KontikiError as error:

@@ -155,6 +155,7 @@ class _BaseClient(Generic[N, P, C, W, R]):
         concurrency: int = 1,
         lease: float = 0,
         convert: Conversion | None = None,
+        name: str = "python",
     ) -> W:
         """Returns a worker that calls `handler` for each message. Call `run`, or use `with`.
 
@@ -164,8 +165,12 @@ class _BaseClient(Generic[N, P, C, W, R]):
                 queue's setting.
             convert: The version or format of the bodies. The handler also gets the messages that
                 have a `convert_error`.
+            name: Identifies the worker to operators, in at most 64 bytes. Its consumer id is this
+                name with a random suffix.
         """
-        return self._worker_class(self._connection, queue, handler, concurrency, lease, convert)
+        return self._worker_class(
+            self._connection, queue, handler, concurrency, lease, convert, name=name
+        )
 
     def serve(
         self,
@@ -175,13 +180,14 @@ class _BaseClient(Generic[N, P, C, W, R]):
         concurrency: int = 1,
         lease: float = 0,
         convert: Conversion | None = None,
+        name: str = "python",
     ) -> W:
         """Returns a worker that replies to each request with the result of `handler`.
 
         The text of an exception is sent to the caller as an error reply, except for `Retry`.
         """
         return self._worker_class(
-            self._connection, queue, handler, concurrency, lease, convert, replies=True
+            self._connection, queue, handler, concurrency, lease, convert, replies=True, name=name
         )
 
     def _take_producers(self) -> list[P]:
