@@ -162,7 +162,12 @@ impl ConnectFailure {
                     | io::ErrorKind::BrokenPipe
             )
         );
-        Self { reason: innermost.to_string(), is_closed_by_node }
+        let mut reason = innermost.to_string();
+        // This is how rustls reports a plaintext response. Tonic does not export the error's type.
+        if reason.contains("InvalidContentType") {
+            reason = "the node does not use TLS: enable it there, or connect without TLS".into();
+        }
+        Self { reason, is_closed_by_node }
     }
 }
 
@@ -189,17 +194,22 @@ impl Connect for Tcp {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt as _;
     use tokio::net::TcpListener;
     use tonic::transport::ClientTlsConfig;
 
     use super::*;
 
-    #[tokio::test]
-    async fn a_tls_handshake_that_the_node_closes_shows_that_it_is_running() {
+    async fn tls_endpoint() -> (TcpListener, Endpoint) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let uri = format!("https://{}", listener.local_addr().expect("the listener is bound"));
         let endpoint = Endpoint::from_shared(uri).expect("a valid URI");
-        let endpoint = endpoint.tls_config(ClientTlsConfig::new()).expect("valid TLS settings");
+        (listener, endpoint.tls_config(ClientTlsConfig::new()).expect("valid TLS settings"))
+    }
+
+    #[tokio::test]
+    async fn a_tls_handshake_that_the_node_closes_shows_that_it_is_running() {
+        let (listener, endpoint) = tls_endpoint().await;
         let close = async { drop(listener.accept().await) };
         let (connected, ()) = tokio::join!(Tcp.connect(endpoint), close);
         let failure =
@@ -208,5 +218,19 @@ mod tests {
 
         let unreachable = io::Error::from(io::ErrorKind::HostUnreachable);
         assert!(!ConnectFailure::new(&unreachable).is_closed_by_node);
+    }
+
+    #[tokio::test]
+    async fn a_plaintext_response_to_a_tls_handshake_is_explained() {
+        let (listener, endpoint) = tls_endpoint().await;
+        let respond = async {
+            let (mut stream, _) = listener.accept().await.expect("the client connects");
+            let settings_frame = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+            stream.write_all(&settings_frame).await.expect("the client is connected");
+            stream
+        };
+        let (connected, _stream) = tokio::join!(Tcp.connect(endpoint), respond);
+        let reason = ConnectFailure::new(&connected.expect_err("the response is not TLS")).reason;
+        assert!(reason.contains("does not use TLS"), "{reason}");
     }
 }

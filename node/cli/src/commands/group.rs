@@ -236,7 +236,8 @@ fn group_json(group: &str, described: &v1::DescribeGroupResponse) -> Value {
 fn print_group(group: &str, described: &v1::DescribeGroupResponse) -> Result<(), CommandError> {
     let members = described.members.len() + described.members_left_out as usize;
     let (state, kind) = (state(described.state()), kind(described.kind()));
-    line(&format!("{group}: {state}, {members} members, kind {kind}, epoch {}", described.epoch))?;
+    let members = output::counted(members as u64, "member");
+    line(&format!("{group}: {state}, {members}, kind {kind}, epoch {}", described.epoch))?;
     if !described.members.is_empty() {
         let rows: Vec<Vec<String>> = described.members.iter().map(member_row).collect();
         line("")?;

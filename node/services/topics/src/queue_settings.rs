@@ -64,6 +64,8 @@ const NAMES: [&str; 47] = [
     "time_to_live_ms",
     "track_ms",
 ];
+/// The topic settings that also apply to queues.
+const TOPIC_NAMES: [&str; 2] = ["durability", "message_bytes_max"];
 /// Prefix of the settings that store client-defined metadata (labels), as in `label.KEY`.
 const LABEL: &str = "label.";
 
@@ -164,7 +166,8 @@ pub fn set(
 }
 
 fn unknown(name: &str) -> Error {
-    let expected = format!("one of {}, {}NAME, {LABEL}KEY", NAMES.join(", "), classes::PREFIX);
+    let names = [NAMES.as_slice(), &TOPIC_NAMES].concat().join(", ");
+    let expected = format!("one of {names}, {}NAME, {LABEL}KEY", classes::PREFIX);
     Error::invalid("setting name", quoted(name), &expected)
 }
 
@@ -306,7 +309,7 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
 /// Whether `name` is a topic setting that also applies to queues.
 #[must_use]
 pub fn is_topic_setting(name: &str) -> bool {
-    matches!(name, "message_bytes_max" | "durability") && !is_known(name)
+    TOPIC_NAMES.contains(&name)
 }
 
 /// Returns all settings of a queue by name, including the topic settings that apply to it.
