@@ -289,9 +289,8 @@ pub struct TopicOptions {
     /// Number of partitions that one request, such as creating or deleting a topic, works on
     /// concurrently. 1 ..= 4,096; default 64.
     pub partitions_at_once: usize,
-    /// Maximum time that deleting a topic waits for its partitions to be closed. Below feature
-    /// level 8, it also limits the wait for a metadata change to reach the other nodes. 0 ..=
-    /// 60,000; default 1,000.
+    /// Maximum time that deleting a topic waits for its partitions to be closed. 0 ..= 60,000;
+    /// default 1,000.
     pub visible_ms: u64,
     /// Number of producer ids that a node reserves from the catalog at a time; unused ones are
     /// discarded at shutdown. 1 ..= 1,000,000; default 1,000.

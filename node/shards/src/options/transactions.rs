@@ -22,8 +22,8 @@ pub struct TransactionOptions {
     /// until others expire. Keys use disk space, not memory. At least 1; default 10,000,000.
     pub keys_max: u64,
     /// Number of Kafka transactional ids that one shard keeps. Above it, the least recently used
-    /// ones are deleted early, but none within its transaction timeout. Below feature level 9, new
-    /// ones are throttled instead. Ids use disk space, not memory. At least 1; default 1,000,000.
+    /// ones are deleted early, but none within its transaction timeout. Ids use disk space, not
+    /// memory. At least 1; default 1,000,000.
     pub ids_max: u64,
     /// Maximum size of the records and messages that unfinished units of work, including prepared
     /// ones, have staged in one shard; further ones are throttled. At least 67,108,864 (64 MiB),
@@ -38,8 +38,8 @@ pub struct TransactionOptions {
     /// Longest retention that a unit of work may request for its idempotency key. 1,000 ..=
     /// 315,360,000,000; default 2,592,000,000 (30 days).
     pub key_retention_ms_max: u64,
-    /// Time after which an unused Kafka transactional id is deleted. From feature level 9, a change
-    /// also applies to existing ids. 1,000 ..= 315,360,000,000; default 604,800,000 (7 days).
+    /// Time after which an unused Kafka transactional id is deleted. A change also applies to
+    /// existing ids. 1,000 ..= 315,360,000,000; default 604,800,000 (7 days).
     pub id_expiry_ms: u64,
     /// Interval between checks for overdue and abandoned transactions, and for expired keys and
     /// transactional ids. 10 ..= 60,000; default 1,000.
