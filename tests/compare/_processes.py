@@ -5,8 +5,8 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
@@ -92,6 +92,25 @@ def send_signal(roots: list[int], number: signal.Signals) -> None:
 def cpu_seconds(pids: Iterable[int]) -> float:
     # The id that clock_getcpuclockid(3) returns. /proc has a resolution of only 10 ms.
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def steal_seconds() -> float:
+    """Returns the time for which the average virtual core has waited for its host."""
+    ticks = int(Path("/proc/stat").read_text().split()[8])
+    return ticks / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
+
+
+@contextmanager
+def idle_polling() -> Iterator[None]:
+    """Keeps the cores from halting, with loops that any other process preempts."""
+    with ExitStack() as stack:
+        for core in os.sched_getaffinity(0):
+            command = ["sh", "-c", "while kill -0 $PPID; do :; done"]
+            loop = stack.enter_context(subprocess.Popen(command))
+            stack.callback(loop.kill)
+            os.sched_setaffinity(loop.pid, {core})
+            os.sched_setscheduler(loop.pid, os.SCHED_IDLE, os.sched_param(0))
+        yield
 
 
 def resident_mib(pids: Iterable[int]) -> float:

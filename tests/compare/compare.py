@@ -13,7 +13,14 @@ from statistics import mean
 
 from _clients import JavaTools, Sample, event_rows, run_library
 from _clusters import PORTS, Cluster, Kafka, Kontiki, Nats, RabbitMq
-from _processes import Failure, disk_bytes, nats_server, progress
+from _processes import (
+    Failure,
+    disk_bytes,
+    idle_polling,
+    nats_server,
+    progress,
+    steal_seconds,
+)
 from _report import number, report
 from _rows import EVENTS, ROWS, Row
 
@@ -22,8 +29,12 @@ PEERS = ["kafka", "kafka-fsync", "rabbitmq", "nats-sync", "nats"]
 CLUSTER_BYTES_MAX = 3_000_000_000
 # A rate is steady once its mean over this many runs has stopped growing by this factor.
 STEADY_RUNS, STEADY_GROWTH = 3, 1.05
+# Below this share of its best mean, a rate is limited by a disturbance, which can hide growth.
+STEADY_SHARE_MIN = 0.8
 # The duration of a warm-up run, relative to a sample.
 WARM_UP_SCALE = 0.4
+# The JVM compiles a method after a number of calls, so Kafka's rate can seem steady before that.
+KAFKA_REQUESTS_MIN = 100_000
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -40,9 +51,10 @@ def parse_arguments() -> argparse.Namespace:
         type=float,
         default=420,
         metavar="SECONDS",
-        help="the longest warm-up of Kafka, and five times that of a Java tool "
+        help="the limit of each phase of Kafka's warm-up, and five times that of a Java tool "
         "(default: %(default)s)",
     )
+    add("--idle-poll", action="store_true", help="keep idle cores from halting")
     add("--dir", type=Path, default=".", help="a directory on the disk to measure")
     add("--base-port", type=int, default=17000, help=f"first of {6 * PORTS} ports")
     options = parser.parse_args()
@@ -115,15 +127,26 @@ class Comparison:
             for rates, (row, system) in zip(history, tasks, strict=True):
                 rates.append(self.sample(row, system, WARM_UP_SCALE).figures["rate"])
             progress(f"warming {title}: {'; '.join(number(it[-1]) for it in history)}")
-            is_steady = all(has_stopped_growing(rates) for rates in history)
+            is_steady = all(is_steady_rate(rates) for rates in history)
         state = "was steady" if is_steady else "was not yet steady"
         seconds = time.monotonic() - started
         self.notes.append(f"{title} {state} after a warm-up of {seconds:.0f} s.")
+
+    def send_kafka_requests(self) -> None:
+        deadline = time.monotonic() + self.options.warm_up
+        requests, seconds = 0.0, 10
+        load = {"window": 1, "ms": 1000 * seconds, "fsync": 0}
+        while requests < KAFKA_REQUESTS_MIN and time.monotonic() < deadline:
+            sample = run_library(self.clusters["kafka"], "kafka", "produce", load)
+            requests += sample.figures["rate"] * seconds
+            progress(f"warming Kafka: {number(sample.figures['rate'])} requests/s")
+        self.notes.append(f"Kafka first received {number(requests)} single writes.")
 
     def warm_jvms(self, cluster: Cluster, tasks: list[tuple[Row, str]]) -> None:
         # One system of the cluster is enough, because both run the same code.
         tasks = [task for task in tasks if task[1] == tasks[0][1]]
         if isinstance(cluster, Kafka) and cluster not in self.warm:
+            self.send_kafka_requests()
             self.warm_up("Kafka", tasks, self.options.warm_up)
             self.warm |= {cluster, *(row.workload for row, _ in tasks)}
         for row, system in tasks:
@@ -164,6 +187,8 @@ class Comparison:
         if any(isinstance(cluster, Nats) for cluster in clusters):
             nats_server()
         with ExitStack() as stack:
+            if self.options.idle_poll:
+                stack.enter_context(idle_polling())
             stack.callback(self.tools.stop)
             for cluster in clusters:
                 stack.callback(cluster.stop)
@@ -192,9 +217,13 @@ class Comparison:
         self.failures.append(f"FAILED: {subject}.")
 
 
-def has_stopped_growing(rates: list[float]) -> bool:
-    earlier, recent = rates[-2 * STEADY_RUNS : -STEADY_RUNS], rates[-STEADY_RUNS:]
-    return len(earlier) == STEADY_RUNS and mean(recent) <= STEADY_GROWTH * mean(earlier)
+def is_steady_rate(rates: list[float]) -> bool:
+    ends = range(STEADY_RUNS, len(rates) + 1)
+    means = [mean(rates[end - STEADY_RUNS : end]) for end in ends]
+    if len(means) <= STEADY_RUNS:
+        return False
+    earlier, recent = means[-1 - STEADY_RUNS], means[-1]
+    return STEADY_SHARE_MIN * max(means) <= recent <= STEADY_GROWTH * earlier
 
 
 def main() -> int:
@@ -202,7 +231,7 @@ def main() -> int:
     # A paused cluster must not outlive this process.
     for stop in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(stop, lambda received, _: sys.exit(128 + received))
-    started = time.monotonic()
+    started, stolen = time.monotonic(), steal_seconds()
     parent = options.dir.absolute()
     with tempfile.TemporaryDirectory(prefix="kontiki-compare.", dir=parent) as folder:
         comparison = Comparison(options, Path(folder))
@@ -210,6 +239,7 @@ def main() -> int:
     print(report(comparison.rows, comparison.samples, comparison.events))
     minutes = (time.monotonic() - started) / 60
     print(f"Rounds: {options.rounds}. Cores: {os.cpu_count()}. Minutes: {minutes:.1f}.")
+    print(f"CPU steal time: {(steal_seconds() - stolen) / 60 / minutes:.0%}.")
     print(*comparison.notes, *comparison.failures, sep="\n")
     progress(
         f"most disk space after a sample: {comparison.disk_bytes_max / 1e9:.1f} GB"
