@@ -80,8 +80,8 @@ impl Peer for PeerService {
         request: Request<Streaming<ProposeRequest>>,
     ) -> Result<Response<Self::ProposeStreamStream>, Status> {
         let (sender, receiver) = mpsc::channel(64);
-        let node = Arc::clone(self.0.node());
-        tokio::spawn(node.serve_proposals(request.into_inner(), sender));
+        let task = Arc::clone(self.0.node()).serve_proposals(request.into_inner(), sender);
+        self.0.node().spawn("forwarded proposals", task);
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 

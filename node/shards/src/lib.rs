@@ -79,4 +79,4 @@ pub use self::retry::{RetryOutcome, RetryPolicy};
 pub use self::route::{
     Ack, ProposalFuture, ProposeOptions, QuorumShortfall, Retries, Router, Routing,
 };
-pub use self::tasks::{Tasks, task_output};
+pub use self::tasks::{Tasks, spawn_for_request, task_output};

@@ -13,6 +13,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::budget::{Budget, Share};
@@ -28,7 +29,7 @@ use crate::read::ReadHandler;
 use crate::read_limits::ReadLimits;
 use crate::refusal_log::RefusalLog;
 use crate::route::{self, Router};
-use crate::tasks::Tasks;
+use crate::tasks::{Supervisor, Tasks};
 use crate::validator::Validator;
 
 /// The longest time that shutdown waits for connections and streams to clean up.
@@ -111,6 +112,7 @@ pub struct Node {
     pub(crate) trackers: Arc<ChangeTrackers>,
     reads_waiting: Gauge,
     raft_metrics: kontiki_raft::Metrics,
+    supervisor: Supervisor,
     stopping: watch::Sender<bool>,
     /// The number of existing [`ShutdownGuard`]s, each of which delays shutdown.
     guards: watch::Sender<usize>,
@@ -161,13 +163,14 @@ impl Node {
             metrics: raft_metrics.clone(),
         })?;
         let payloads = raft.payloads();
-        let router = Router::new(route::Start {
+        let supervisor = Supervisor::default();
+        let routing = route::Start {
             raft: raft.clone(),
             catalog: Arc::clone(&catalog),
             dialer,
             queues: Arc::clone(&start.queues),
             options: options.route.clone(),
-        });
+        };
         let memory = Memory::new(options.memory.clone());
         let reads_waiting = Gauge::default();
         let started = Self {
@@ -176,7 +179,7 @@ impl Node {
             catalog,
             leases: LeaseTable::new(),
             hub,
-            router,
+            router: Router::new(routing, supervisor.clone()),
             payloads,
             writes: Budget::new(options.produce.in_flight_bytes_max),
             reads: ReadLimits::new(&options.fetch, reads_waiting.clone(), &memory),
@@ -193,6 +196,7 @@ impl Node {
             trackers,
             reads_waiting,
             raft_metrics,
+            supervisor,
             stopping: watch::channel(false).0,
             guards: watch::channel(0).0,
             options,
@@ -234,6 +238,17 @@ impl Node {
         tasks.spawn_with("catalog lease renewal", self, |it| Box::pin(it.renew_catalog_lease()));
         tasks.spawn_with("catalog lease expiry", self, |it| Box::pin(it.catalog.watch_lease()));
         tasks.spawn_with("record erasure", self, |it| Box::pin(crate::erasure::run(it)));
+        tasks.spawn_with("on-demand task", self, |it| Box::pin(it.supervisor.run()));
+    }
+
+    /// Starts a task that ends by itself, such as a queue's dispatcher. Its panic stops the node,
+    /// so that other nodes take over its work.
+    pub fn spawn(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        self.supervisor.spawn(name, task)
     }
 
     /// Shuts down gracefully; call it after transferring leaderships. Streams release their

@@ -41,6 +41,7 @@ use crate::catalog::CatalogCopy;
 use crate::error::{Code, Error, Kind};
 use crate::machine::QueueEvents;
 use crate::options::RouteOptions;
+use crate::tasks::Supervisor;
 
 /// The handling of a request whose leader is another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -128,6 +129,7 @@ struct Inner {
     /// The number of proposals that wait for a leader.
     waiting: AtomicUsize,
     stopping: AtomicBool,
+    supervisor: Supervisor,
 }
 
 /// The parameters of [`Router::new`].
@@ -140,7 +142,7 @@ pub struct Start {
 }
 
 impl Router {
-    pub(crate) fn new(start: Start) -> Self {
+    pub(crate) fn new(start: Start, supervisor: Supervisor) -> Self {
         let Start { raft, catalog, dialer, queues, options } = start;
         Self(Arc::new(Inner {
             node: raft.node(),
@@ -156,6 +158,7 @@ impl Router {
             quorums: Quorums::default(),
             waiting: AtomicUsize::new(0),
             stopping: AtomicBool::new(false),
+            supervisor,
         }))
     }
 

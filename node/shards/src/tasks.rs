@@ -1,12 +1,14 @@
 //! Named, supervised background tasks. A panic passes from each task to the owner of its set, and
-//! so reaches the broker, which stops the node.
+//! so reaches the broker, which stops the node. Tasks without an owner report to the node's
+//! [`Supervisor`] instead.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinError, JoinHandle, JoinSet};
 
 /// A set of tasks, which are aborted when it is dropped. The owner must keep calling
 /// [`join_next`](Self::join_next) or [`take_finished`](Self::take_finished), which resume the panic
@@ -60,6 +62,49 @@ impl<T: Send + 'static> Tasks<T> {
     }
 }
 
+/// Reports the panics of tasks that start on demand, such as a queue's dispatcher. Unlike those of
+/// [`Tasks`], they are not aborted, so they can still answer their requests during shutdown.
+#[derive(Clone, Default)]
+pub(crate) struct Supervisor {
+    first_panic: watch::Sender<Option<String>>,
+}
+
+impl Supervisor {
+    /// Starts a task. It is neither boxed nor registered, because some start for each batch.
+    pub(crate) fn spawn(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        let supervisor = self.clone();
+        tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |outcome| {
+            outcome.unwrap_or_else(|panic| supervisor.report(name, &*panic));
+        }))
+    }
+
+    fn report(&self, name: &str, panic: &(dyn Any + Send)) {
+        // Later panics may only be consequences of the first, such as a poisoned lock.
+        self.first_panic.send_modify(|first| {
+            first.get_or_insert_with(|| named_message(name, panic));
+        });
+    }
+
+    /// Waits until a task has panicked, and resumes its panic.
+    pub(crate) async fn run(&self) {
+        let mut panics = self.first_panic.subscribe();
+        let first = panics.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        resume_unwind(Box::new(first.expect("the supervisor holds the sender")))
+    }
+}
+
+/// Starts a task that completes one request. As in the request's handler, a panic fails only that
+/// request. If other requests depend on the task, use [`Node::spawn`](crate::Node::spawn).
+pub fn spawn_for_request<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    tokio::spawn(task)
+}
+
 /// Returns a task's output, or `None` if the task was aborted. Resumes its panic.
 pub fn task_output<T>(joined: Result<T, JoinError>) -> Option<T> {
     match joined {
@@ -70,9 +115,13 @@ pub fn task_output<T>(joined: Result<T, JoinError>) -> Option<T> {
 
 /// Prefixes a panic's message with `name`. Unlike `panic!`, it does not run the panic hook again.
 fn resume_named(name: &str, panic: &(dyn Any + Send)) -> ! {
+    resume_unwind(Box::new(named_message(name, panic)))
+}
+
+fn named_message(name: &str, panic: &(dyn Any + Send)) -> String {
     let formatted = panic.downcast_ref::<String>().map(String::as_str);
     let message = formatted.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-    resume_unwind(Box::new(format!("{name}: {message}")))
+    format!("{name}: {message}")
 }
 
 #[cfg(test)]
@@ -89,6 +138,19 @@ mod tests {
         outer.spawn("compaction", Box::pin(async move { inner.join_next().await }));
         let error = tokio::spawn(async move { outer.join_next().await }).await.unwrap_err();
         assert!(error.to_string().contains("compaction: sweep: broken"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn the_supervisor_resumes_only_the_first_panic() {
+        let supervisor = Supervisor::default();
+        supervisor.spawn("aborted", pending()).abort();
+        supervisor.spawn("finished", async {}).await.unwrap();
+        assert_eq!(supervisor.run().now_or_never(), None);
+        for name in ["first", "second"] {
+            supervisor.spawn(name, async { panic!("broken") }).await.unwrap();
+        }
+        let error = tokio::spawn(async move { supervisor.run().await }).await.unwrap_err();
+        assert!(error.to_string().contains("first: broken"), "{error}");
     }
 
     #[tokio::test]

@@ -119,6 +119,20 @@ pub const BANNED: &[BannedCode] = &[
     },
 ];
 
+/// Directories whose tasks start through `node/shards/src/tasks.rs`.
+const SUPERVISED: &[&str] = &["node/broker", "node/services", "node/shards"];
+
+/// Ways to start a task whose panic can go unnoticed.
+const BARE_SPAWNS: &[&str] = &[
+    "tokio::spawn(",
+    "tokio::spawn;",
+    "task::spawn(",
+    "task::spawn;",
+    "runtime.spawn(",
+    "current().spawn(",
+    "JoinSet",
+];
+
 /// Finds every use of a banned fragment.
 #[must_use]
 pub fn banned(sources: &[Source]) -> Vec<Finding> {
@@ -126,7 +140,14 @@ pub fn banned(sources: &[Source]) -> Vec<Finding> {
     for source in sources {
         let rules: Vec<&BannedCode> =
             BANNED.iter().filter(|rule| !is_allowed(&source.path, rule.allowed)).collect();
+        let is_supervised = is_allowed(&source.path, SUPERVISED)
+            && !is_allowed(&source.path, &["node/shards/src/tasks.rs", "testing.rs"]);
         for (number, line) in source.non_test_lines() {
+            if is_supervised && BARE_SPAWNS.iter().any(|it| contains_fragment(line, it)) {
+                let message =
+                    "unsupervised task: use `Tasks`, `Node::spawn` or `spawn_for_request`";
+                findings.push(Finding::new(&source.path, number, message));
+            }
             for rule in rules.iter().filter(|rule| contains_fragment(line, rule.code)) {
                 let message = format!("`{}`: {}", rule.code, rule.reason);
                 findings.push(Finding::new(&source.path, number, message));
@@ -257,6 +278,17 @@ mod tests {
         let code = "//! x\n*left = left.saturating_sub(1);\na.bytes = a.bytes.saturating_sub(1);\n";
         let found = banned(&source("node/state/src/a.rs", code));
         assert_eq!(found.iter().map(|it| it.line).collect::<Vec<_>>(), [3]);
+    }
+
+    #[test]
+    fn services_may_not_spawn_unsupervised_tasks() {
+        let code =
+            "tokio::spawn(a);\nruntime.spawn(a);\nnode.spawn(name, a);\ntask::spawn_blocking(a);\n";
+        let lines = |path| Vec::from_iter(banned(&source(path, code)).iter().map(|it| it.line));
+        assert_eq!(lines("node/services/queues/src/tasks.rs"), [1, 2]);
+        assert_eq!(lines("node/broker/src/a.rs"), [1, 2]);
+        assert!(lines("node/shards/src/tasks.rs").is_empty());
+        assert!(lines("node/gateway/kafka/src/a.rs").is_empty());
     }
 
     #[test]

@@ -33,7 +33,7 @@ const BUFFERED_PARTS: usize = 4;
 pub(crate) fn stream_report(services: &Arc<Services>) -> mpsc::Receiver<ActivityPart> {
     let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);
     let services = Arc::clone(services);
-    tokio::spawn(async move {
+    kontiki_shards::spawn_for_request(async move {
         // An error only means that the receiver was dropped.
         let _ = send_report(&services, &parts).await;
     });

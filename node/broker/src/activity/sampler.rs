@@ -106,7 +106,7 @@ impl Services {
             !std::mem::replace(&mut state.running, true)
         };
         if should_start {
-            tokio::spawn(run_sampler(Arc::clone(self)));
+            self.node.spawn("activity sampler", run_sampler(Arc::clone(self)));
         }
         let first = tokio::time::timeout(FIRST_WAIT, latest.wait_for(Option::is_some)).await;
         if let Some(found) = first.ok().and_then(Result::ok).and_then(|found| found.clone()) {

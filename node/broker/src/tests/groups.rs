@@ -1,20 +1,22 @@
 //! Consumer groups: membership, committed offsets, and expiry of empty groups.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kontiki_access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
 use kontiki_shards::options::bounds;
 use kontiki_state::settings::Overrides;
-use kontiki_storage::memory::CrashRetention;
+use kontiki_storage::memory::{CrashRetention, Disk};
 
-use super::node::{TestNode, eventually, node, node_on, node_with, record};
+use super::node::{BEGIN_MS, TestNode, eventually, node, node_on, node_with, record};
 use crate::groups::coordinator::{
     Committer, CoordinatorRequest, CoordinatorResponse, GroupState, Heartbeat, HeartbeatResponse,
     MemberInfo, Pattern, PatternSyntax, PatternUser, Subscription,
 };
 use crate::groups::membership::{Assignment, Join, Membership, MembershipEvent};
 use crate::groups::offsets::{Offset, Position};
-use crate::{Code, Error, Options, Routing};
+use crate::{Code, Error, Options, Routing, testing};
 
 const LOCAL: Routing = Routing::LeaderOnly;
 
@@ -41,6 +43,31 @@ pub(super) fn offset(partition: u32, offset: u64) -> Offset {
 fn committer(member: &HeartbeatResponse) -> Committer {
     let epoch = u32::try_from(member.epoch).ok();
     Committer { member: member.member.clone(), epoch, ..Committer::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_of_a_coordinator_stops_the_node() {
+    let (disk, is_broken) = (Disk::new(), Arc::new(AtomicBool::new(false)));
+    let mut config = testing::start(&disk, BEGIN_MS);
+    let (random, fails) = (Arc::clone(&config.random), Arc::clone(&is_broken));
+    config.random = Arc::new(move || {
+        assert!(!fails.swap(false, Ordering::SeqCst), "injected");
+        random()
+    });
+    let base = testing::TestNode::prepare(config).await;
+    let broker = base.broker.clone();
+    let running = tokio::spawn(async move { broker.run().await });
+    base.wait_until_ready().await;
+    let node = TestNode::new(base, disk, Arc::default());
+    node.create("orders", 1, Overrides::default()).await;
+    heartbeat(&node, join_request()).await.expect("the first member joins");
+
+    // The coordinator draws the id of a new member. Only the effect on the node matters here.
+    is_broken.store(true, Ordering::SeqCst);
+    let _ = heartbeat(&node, join_request()).await;
+    eventually("the node stops", || running.is_finished()).await;
+    let error = running.await.expect_err("the panic reaches the broker").to_string();
+    assert!(error.contains("group coordinator: injected"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -130,7 +130,7 @@ impl Cluster {
             return;
         }
         let cluster = self.clone();
-        tokio::spawn(async move {
+        self.0.shards.spawn("membership change", async move {
             change.await;
             cluster.0.busy.lock().expect("nothing panics under this lock").remove(&shard);
         });

@@ -424,7 +424,8 @@ impl Cluster {
                     if preferred.get(&shard) == Some(&self.0.node) {
                         // Otherwise the leader would move after `leader_keep_ms`, under load.
                         let raft = raft.clone();
-                        tokio::spawn(async move { raft.campaign_in_new_shard(shard).await });
+                        let campaign = async move { raft.campaign_in_new_shard(shard).await };
+                        self.0.shards.spawn("first election", campaign);
                     }
                 }
                 Ok(())

@@ -55,7 +55,7 @@ impl Cluster {
     pub(super) fn spawn_resume(&self, shard: ShardId) {
         self.resuming().insert(shard);
         let cluster = self.clone();
-        tokio::spawn(async move {
+        self.0.shards.spawn("replica resumption", async move {
             if let Err(error) = Box::pin(cluster.0.raft.resume_replica(shard)).await {
                 tracing::error!(%shard, %error, "failed to resume the replica");
             }

@@ -60,7 +60,7 @@ pub async fn serve(
     }
     // The scan of a large event index can outlast the request, so it has its own task.
     let (node, replica) = (Arc::clone(reading.node), reading.replica.clone());
-    let task = tokio::spawn(async move {
+    let task = kontiki_shards::spawn_for_request(async move {
         let (view, space) = (replica.snapshot_view(), replica.view().1);
         if read::partition(view.as_ref(), space, partition)?.is_some_and(|it| it.is_moving()) {
             return Err(Error::moved());

@@ -429,7 +429,7 @@ impl Membership {
     pub fn linger(self) {
         let left = (self.last_activity + self.session).min(Instant::now() + LINGER);
         let node = Arc::clone(&self.groups.node);
-        tokio::spawn(async move {
+        Arc::clone(&node).spawn("member departure", async move {
             let leaves = async {
                 tokio::time::sleep_until(left).await;
                 if let Err(error) = self.leave().await {

@@ -131,7 +131,7 @@ impl Groups {
         let (requests, queued) = mpsc::channel(QUEUED_MAX);
         tasks.insert(key, TaskHandle { term, requests: requests.clone() });
         let (groups, shard, name) = (Arc::clone(self), shard.clone(), group.to_owned());
-        tokio::spawn(async move {
+        self.node.spawn("group coordinator", async move {
             groups.run_task(shard, term, name, queued).await;
         });
         requests
@@ -174,7 +174,9 @@ impl Groups {
                 continue;
             }
             let (groups, shard, group) = (Arc::clone(&self), shard.clone(), key.1.clone());
-            tokio::spawn(async move { groups.enqueue(&shard, group, one).await });
+            kontiki_shards::spawn_for_request(
+                async move { groups.enqueue(&shard, group, one).await },
+            );
         }
     }
 
@@ -479,7 +481,7 @@ impl GroupTask {
         let node = &self.groups.node;
         let done = node.call_group(self.shard.id(), command, node.default_deadline());
         let shard = self.shard.clone();
-        tokio::spawn(async move {
+        kontiki_shards::spawn_for_request(async move {
             let result = match done.await {
                 Ok(Reply::Done { .. }) => Ok(success),
                 Ok(Reply::VersionConflict { .. }) => Err(not_leader(&shard)),

@@ -393,7 +393,7 @@ impl PartitionWrite {
             Self::Rejected(error) => Err(error),
             Self::InFlight { proposed, acks: Acks::None, .. } => {
                 // The write continues in the background, and the client never gets its result.
-                tokio::spawn(async move {
+                kontiki_shards::spawn_for_request(async move {
                     if let Err(error) = proposed.outcome().await {
                         tracing::debug!(%error, "unacknowledged write failed");
                     }

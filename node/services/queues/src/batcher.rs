@@ -38,7 +38,7 @@ impl Queues {
             Admission::Propose(request) => {
                 let queues = Arc::clone(self);
                 let task = BatchTask { queues, queue, ended: false, kind: PhantomData::<T> };
-                tokio::spawn(task.run(location, request));
+                self.node.spawn("queue batcher", task.run(location, request));
                 Ok(())
             }
             Admission::Buffered => Ok(()),

@@ -85,7 +85,7 @@ impl Queues {
                 let retry_ms = self.node.options.fetch.retry_after_ms;
                 Err(Error::throttled("pending receives per queue", QUEUED_MAX, retry_ms))
             }
-            // The dispatcher task panicked: start a new one.
+            // The dispatcher task panicked. A new one answers until the node has stopped.
             Err(mpsc::error::TrySendError::Closed(waiter)) => {
                 *dispatcher = self.spawn_dispatcher(replica, queue);
                 dispatcher
@@ -127,7 +127,7 @@ impl Queues {
             term,
             opened: Instant::now(),
         };
-        tokio::spawn(dispatcher.run());
+        self.node.spawn("queue dispatcher", dispatcher.run());
         DispatcherHandle { waiters: sender, pace, shard: replica.id() }
     }
 }

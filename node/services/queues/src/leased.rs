@@ -80,10 +80,12 @@ impl Drop for LeaseGuard {
             return;
         }
         // Without a Tokio runtime the process is exiting, so leave the leases to expire.
-        let Ok(runtime) = Handle::try_current() else { return };
+        if Handle::try_current().is_err() {
+            return;
+        }
         let deadline = self.node.default_deadline();
         let proposal = self.node.call_queue(self.shard, self.return_all(), Vec::new(), deadline);
-        runtime.spawn(async move {
+        kontiki_shards::spawn_for_request(async move {
             if let Err(error) = proposal.await {
                 tracing::debug!(%error, "failed to release leases; they will expire");
             }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::{Error, task_output};
+use kontiki_shards::{Error, spawn_for_request, task_output};
 use tokio::sync::Semaphore;
 
 /// Maximum number of such tasks on a node.
@@ -31,13 +31,13 @@ impl DetachedTasks {
             work.await
         };
         let canceled = || Error::outcome_unknown("a transaction while this node was shutting down");
-        task_output(tokio::spawn(limited).await).unwrap_or_else(|| Err(canceled()))
+        task_output(spawn_for_request(limited).await).unwrap_or_else(|| Err(canceled()))
     }
 
     /// Runs `work` without waiting for it. At the limit, it is dropped.
     pub(crate) fn spawn_optional(&self, work: impl Future + Send + 'static) {
         if let Ok(permit) = Arc::clone(&self.0).try_acquire_owned() {
-            tokio::spawn(async move {
+            spawn_for_request(async move {
                 let _permit = permit;
                 work.await;
             });

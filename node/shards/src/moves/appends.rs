@@ -20,7 +20,9 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::{Ack, Error, Node, ProposalFuture, ProposeOptions, Share, task_output};
+use crate::{
+    Ack, Error, Node, ProposalFuture, ProposeOptions, Share, spawn_for_request, task_output,
+};
 
 /// The number of locks that the partitions are spread over.
 const STRIPES: usize = 16;
@@ -128,7 +130,7 @@ impl Node {
         let ticket = Ticket { node: Arc::clone(self), request, sequence, share };
         Ok(PendingAppend(match proposal {
             Some(proposal) => State::Sent(ticket, proposal, route.moves),
-            None => State::Held(tokio::spawn(ticket.hold(0))),
+            None => State::Held(spawn_for_request(ticket.hold(0))),
         }))
     }
 
@@ -165,7 +167,9 @@ impl PendingAppend {
         let held = match self.0 {
             State::Held(held) => held,
             State::Sent(ticket, proposal, moves) => match ticket.reply(proposal).await? {
-                Some(Err(Rejection::PartitionMoved { .. })) => tokio::spawn(ticket.hold(moves + 1)),
+                Some(Err(Rejection::PartitionMoved { .. })) => {
+                    spawn_for_request(ticket.hold(moves + 1))
+                }
                 outcome => return Ok(outcome),
             },
         };

@@ -134,7 +134,8 @@ impl Link {
                     state.stream += 1;
                     state.queue = Some(sender);
                     let stream = StreamTask { link: Arc::clone(self), number: state.stream };
-                    tokio::spawn(stream.run(router.clone(), state.address.clone(), receiver));
+                    let task = stream.run(router.clone(), state.address.clone(), receiver);
+                    router.0.supervisor.spawn("proposal stream", task);
                 }
             }
         };

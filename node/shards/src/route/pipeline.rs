@@ -254,13 +254,16 @@ impl Pipeline {
             return;
         }
         state.draining = true;
-        tokio::spawn(Arc::clone(self).drain(router.clone()));
+        router.0.supervisor.spawn("proposal drain", Arc::clone(self).drain(router.clone()));
     }
 
     fn start_watcher(self: &Arc<Self>, router: &Router, state: &mut State) {
         if !state.watched {
             state.watched = true;
-            tokio::spawn(Arc::clone(self).watch_leader(router.clone()));
+            router
+                .0
+                .supervisor
+                .spawn("leader watch", Arc::clone(self).watch_leader(router.clone()));
         }
     }
 
@@ -307,7 +310,8 @@ impl Pipeline {
                 DrainStep::SendTo(leader) => {
                     let dequeued = self.send_waiting(&router, leader);
                     if !dequeued.is_empty() {
-                        tokio::spawn(drive(Arc::clone(&self), router, dequeued));
+                        let task = drive(Arc::clone(&self), router.clone(), dequeued);
+                        router.0.supervisor.spawn("dequeued proposals", task);
                     }
                     return;
                 }

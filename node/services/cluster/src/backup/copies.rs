@@ -62,7 +62,7 @@ impl Copies {
         let fresh = BackupState { held, since, copies: BTreeMap::new(), renewed_at };
         self.lock().insert(backup, fresh);
         let copies = Arc::clone(self);
-        tokio::spawn(async move { copies.expire_when_idle(backup).await });
+        self.node.spawn("backup expiry", async move { copies.expire_when_idle(backup).await });
         Ok(())
     }
 

@@ -74,7 +74,7 @@ impl Backups {
             peer.read_copy(request).await.map_err(|status| status_error(node, &status))?;
         let mut stream = response.into_inner();
         let (sender, parts) = mpsc::channel(READ_AHEAD);
-        tokio::spawn(async move {
+        kontiki_shards::spawn_for_request(async move {
             loop {
                 let part = match stream.message().await {
                     Ok(Some(CopyPart { failure: None, rows, crc, last, digest, unchanged })) => {
@@ -105,7 +105,7 @@ impl Backups {
         let (sender, parts) = mpsc::channel(READ_AHEAD);
         let sender =
             PartSender { node: Arc::clone(&self.node), shard, copy, secrets, parts: sender };
-        tokio::spawn(sender.run(after, known));
+        kontiki_shards::spawn_for_request(sender.run(after, known));
         Ok(parts)
     }
 

@@ -109,7 +109,8 @@ impl Appenders {
         senders.retain(|_, sender| !sender.is_closed());
         let (sender, jobs) = mpsc::channel(QUEUED_MAX);
         let (node, metrics) = (Arc::clone(&service.node), service.metrics.clone());
-        tokio::spawn(run(Target { node, replica: replica.clone(), partition, metrics }, jobs));
+        let target = Target { node, replica: replica.clone(), partition, metrics };
+        service.node.spawn("event appender", run(target, jobs));
         senders.insert(key, sender.clone());
         sender
     }

@@ -161,7 +161,7 @@ impl Log {
         let deadline = pending.iter().map(|pending| pending.deadline).max();
         let deadline = deadline.unwrap_or_else(|| self.node.default_deadline());
         if pending.is_empty() {
-            tokio::spawn(async move { drop(guard()) });
+            self.node.spawn("produce batcher", async move { drop(guard()) });
             return;
         }
         let mut counts = Vec::with_capacity(pending.len());
@@ -176,7 +176,7 @@ impl Log {
         }
         let set = RecordSet { records, compression, producer: None };
         let write = self.propose_set(location, name, &settings, set, deadline, None);
-        tokio::spawn(async move {
+        self.node.spawn("produce batcher", async move {
             let _guard = guard();
             let outcome = match write {
                 Ok(write) => write.outcome(deadline).await,

@@ -58,7 +58,8 @@ impl Attachment {
         };
         let (lost_sender, lost) = watch::channel(None);
         let attach = Attach { action: AttachAction::Renew, ..attach };
-        let renewal = tokio::spawn(renew_periodically(Arc::clone(log), attach, lost_sender));
+        let renewal = renew_periodically(Arc::clone(log), attach, lost_sender);
+        let renewal = log.node.spawn("subscription renewal", renewal);
         Ok(Self { log: Arc::clone(log), attach, generation, lost, renewal })
     }
 

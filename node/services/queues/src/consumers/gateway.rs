@@ -235,7 +235,8 @@ impl Queues {
         let event = if cancels { ConsumerEvent::Cancelled } else { ConsumerEvent::Disconnected };
         let response = self.send_event(location, &consumer.id, event, Some(wire)).await;
         if state.is_stored() && response.as_ref().is_err_and(Error::is_retryable) {
-            tokio::spawn(Arc::clone(self).retry_detach(Arc::clone(consumer), location, wire));
+            let retries = Arc::clone(self).retry_detach(Arc::clone(consumer), location, wire);
+            self.node.spawn("consumer detach", retries);
         } else {
             self.attachments.remove(state.key);
         }

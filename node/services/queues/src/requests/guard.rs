@@ -62,10 +62,12 @@ impl Drop for RequestGuard {
             return;
         }
         // No runtime: the process is exiting.
-        let Ok(runtime) = Handle::try_current() else { return };
+        if Handle::try_current().is_err() {
+            return;
+        }
         let (queues, location, shutdown) =
             (Arc::clone(&self.queues), self.location, self.shutdown.take());
-        runtime.spawn(async move {
+        kontiki_shards::spawn_for_request(async move {
             let sent = match sending {
                 Some(sending) => sending.await.unwrap_or_default(),
                 None => sent,
