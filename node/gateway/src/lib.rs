@@ -10,6 +10,7 @@
 //! * [`authorization`]: credentials in the `authorization` header
 //! * [`pipeline`]: pipelined requests, with responses in request or completion order
 //! * [`consumer`]: credit and unsettled messages of a queue consumer
+//! * [`definitions`]: the gRPC calls that need the rules of other gateways
 //! * [`options`]: validation of settings
 
 pub mod accept;
@@ -19,6 +20,7 @@ mod closing;
 pub mod connection;
 pub mod connections;
 pub mod consumer;
+pub mod definitions;
 pub mod http;
 pub mod options;
 pub mod peer_info;

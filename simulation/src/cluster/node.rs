@@ -194,7 +194,8 @@ impl Node {
             keepalive_timeout_ms: 1_000,
             ..kontiki_grpc::Options::default()
         };
-        let clients = kontiki_grpc::routes(broker.clone(), &grpc, None);
+        let clients =
+            kontiki_grpc::routes(broker.clone(), &grpc, None, &kontiki_definitions::Handler);
         let mut peer_server = Server::builder()
             .initial_stream_window_size(self.params.peer_window_bytes)
             .initial_connection_window_size(16 << 20)

@@ -57,6 +57,8 @@ const BANNED: &[(&[&str], &[&str], &str)] = &[
     (&["raft"], &["state"], "commands are opaque to Raft"),
     (GATEWAYS, SERVICES, "a gateway calls only the session"),
     (GATEWAYS, &["shards", "raft"], "a gateway calls only the session"),
+    // All gateways, so that none brings in Kafka's or AMQP's indirectly.
+    (&["grpc"], GATEWAYS, "a change to another gateway must not recompile it"),
     (GATEWAYS, CLIENTS, "a node is not a client"),
     (SERVICES, CLIENTS, "a node is not a client"),
     (
@@ -192,6 +194,15 @@ mod tests {
                 "x/Cargo.toml:7: kontiki-state may not depend on tokio: it must be deterministic",
             ]
         );
+    }
+
+    #[test]
+    fn the_grpc_gateway_depends_on_no_other_gateway() {
+        let manifest = "[package]\nname = \"kontiki-grpc\"\n[dependencies]";
+        for (name, count) in [("kafka", 1), ("amqp", 1), ("definitions", 1), ("gateway", 0)] {
+            let text = format!("{manifest}\nkontiki-{name}.workspace = true");
+            assert_eq!(findings(&text).len(), count, "{name}");
+        }
     }
 
     #[test]

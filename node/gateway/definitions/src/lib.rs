@@ -6,9 +6,7 @@
 //! on a copy of the catalog, so the state machine validates them. [`apply`] makes the calls, which
 //! are authorized and audited like any other.
 //!
-//! The public functions return boxed futures and are never inlined, so that the gRPC gateway, which
-//! has a higher optimization level, does not compile their code.
-//!
+//! * `handler`: the gRPC calls, including the one that declares a mirror with Kafka's configs
 //! * `definition`: an object of any kind; `kinds`: one module for each; `texts`: maps of settings
 //! * `edit`: the steps for one object; `planner`: those for all; `data_loss`: their risks
 
@@ -18,6 +16,7 @@
 mod data_loss;
 mod definition;
 mod edit;
+mod handler;
 mod kinds;
 mod planner;
 mod texts;
@@ -33,6 +32,7 @@ use kontiki_storage::blocking;
 pub use self::definition::{Definition, KINDS, Scope};
 use self::edit::Edit;
 pub use self::edit::Report;
+pub use self::handler::Handler;
 pub use self::planner::{Change, Problem};
 
 /// The changes that definitions need, or else their problems.
@@ -42,7 +42,6 @@ pub type Plan = Result<Vec<Change>, Vec<Problem>>;
 ///
 /// # Errors
 /// The client is not an administrator, the scope is invalid, or the catalog is unavailable.
-#[inline(never)]
 pub fn export<'a>(
     session: &'a Session,
     scope: &'a Scope,
@@ -58,7 +57,6 @@ pub fn export<'a>(
 ///
 /// # Errors
 /// As [`export`].
-#[inline(never)]
 pub fn plan<'a>(
     session: &'a Session,
     definitions: &'a [String],
@@ -74,7 +72,6 @@ pub fn plan<'a>(
 ///
 /// # Errors
 /// As [`export`]; or the change is refused, or can drop data although that is not allowed.
-#[inline(never)]
 pub fn apply<'a>(
     session: &'a Session,
     definition: &'a str,

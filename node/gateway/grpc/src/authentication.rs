@@ -11,10 +11,10 @@ use std::task::{Context, Poll};
 use kontiki_broker::access::AuthenticatedClient;
 use kontiki_broker::{Broker, Client, Error, Listener};
 use kontiki_gateway::authorization::Authorization;
+use kontiki_gateway::definitions::DefinitionHandler;
 use kontiki_gateway::peer_info::PeerInfo;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service as TowerService};
-use tonic::server::NamedService;
 
 use super::{Options, Service, error};
 
@@ -27,22 +27,28 @@ pub(super) struct CallAuthenticator {
     listener: Listener,
     options: Arc<Options>,
     fetch_count: Arc<AtomicUsize>,
+    definitions: &'static dyn DefinitionHandler,
     /// The client of all calls if authentication is disabled. Each connection then has one session.
     anonymous: Option<Client>,
 }
 
 impl CallAuthenticator {
-    pub(super) fn new(broker: Broker, listener: Listener, options: &Options) -> Arc<Self> {
+    pub(super) fn new(
+        broker: Broker,
+        listener: Listener,
+        options: &Options,
+        definitions: &'static dyn DefinitionHandler,
+    ) -> Arc<Self> {
         let (options, fetch_count) = (Arc::new(options.clone()), Arc::default());
         let anonymous = (!broker.authenticator().is_enabled()).then(Client::anonymous);
-        Arc::new(Self { broker, listener, options, fetch_count, anonymous })
+        Arc::new(Self { broker, listener, options, fetch_count, definitions, anonymous })
     }
 
     fn service(&self, client: Client, peer_info: &PeerInfo) -> Arc<Service> {
         let session = self.broker.session(self.listener.clone(), client);
         let session = session.with_address(peer_info.remote_address());
         let (options, fetch_count) = (Arc::clone(&self.options), Arc::clone(&self.fetch_count));
-        Arc::new(Service { session, options, fetch_count })
+        Arc::new(Service { session, options, fetch_count, definitions: Some(self.definitions) })
     }
 
     /// Counts the connection toward the authenticated user's quota, and creates a session.
@@ -94,43 +100,30 @@ fn peer_info(request: &http::Request<Body>) -> PeerInfo {
     request.extensions().get::<PeerInfo>().cloned().unwrap_or_default()
 }
 
-/// A gRPC service that authenticates every call first.
-pub(super) struct AuthenticatedService<S> {
+/// Serves an authenticated call.
+type Serve = dyn Fn(Arc<Service>, http::Request<Body>) -> ResponseFuture + Send + Sync;
+
+/// A gRPC service that authenticates every call first. All services have this one type, so that
+/// the layers around it are compiled once.
+#[derive(Clone)]
+pub(super) struct AuthenticatedService {
     authenticator: Arc<CallAuthenticator>,
-    serve: Arc<dyn Fn(Arc<Service>) -> S + Send + Sync>,
+    serve: Arc<Serve>,
 }
 
-impl<S> AuthenticatedService<S> {
-    /// Creates the wrapper. For each authenticated call, `serve` builds the gRPC service that
+impl AuthenticatedService {
+    /// Creates the wrapper. For each authenticated call, `build` returns the gRPC service that
     /// handles it.
-    pub(super) fn new(
+    pub(super) fn new<S: TowerService<http::Request<Body>, Future = ResponseFuture>>(
         authenticator: &Arc<CallAuthenticator>,
-        serve: impl Fn(Arc<Service>) -> S + Send + Sync + 'static,
+        build: impl Fn(Arc<Service>) -> S + Send + Sync + 'static,
     ) -> Self {
-        Self { authenticator: Arc::clone(authenticator), serve: Arc::new(serve) }
+        let serve = Arc::new(move |service, request| build(service).call(request));
+        Self { authenticator: Arc::clone(authenticator), serve }
     }
 }
 
-impl<S> Clone for AuthenticatedService<S> {
-    fn clone(&self) -> Self {
-        Self { authenticator: Arc::clone(&self.authenticator), serve: Arc::clone(&self.serve) }
-    }
-}
-
-impl<S: NamedService> NamedService for AuthenticatedService<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<S> TowerService<http::Request<Body>> for AuthenticatedService<S>
-where
-    S: TowerService<
-            http::Request<Body>,
-            Response = http::Response<Body>,
-            Error = Infallible,
-            Future = ResponseFuture,
-        > + Send
-        + 'static,
-{
+impl TowerService<http::Request<Body>> for AuthenticatedService {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = ResponseFuture;
@@ -144,7 +137,7 @@ where
             peer_info.set_user_agent(request.headers());
         }
         match self.authenticator.authenticate_cached(&request) {
-            Ok(Some(service)) => (self.serve)(service).call(request),
+            Ok(Some(service)) => (self.serve)(service, request),
             Ok(None) => {
                 let (authenticator, serve) =
                     (Arc::clone(&self.authenticator), Arc::clone(&self.serve));
@@ -157,7 +150,7 @@ where
                         Err(error) => Err(error),
                     };
                     match authenticated {
-                        Ok(service) => serve(service).call(request).await,
+                        Ok(service) => serve(service, request).await,
                         Err(error) => Ok(error::plain_status(error).into_http()),
                     }
                 })

@@ -72,6 +72,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use kontiki_broker::{Error, Session};
 use kontiki_gateway::accept::Acceptor;
+use kontiki_gateway::definitions::DefinitionHandler;
 use kontiki_proto::latest as v1;
 use tokio::sync::watch;
 use tonic::Status;
@@ -89,9 +90,15 @@ struct Service {
     options: Arc<Options>,
     /// Counts fetch requests, so that each one serves a different partition first.
     fetch_count: Arc<AtomicUsize>,
+    /// `None` only in this crate's tests, which do not link the other gateways.
+    definitions: Option<&'static dyn DefinitionHandler>,
 }
 
 impl Service {
+    fn definitions(&self) -> Result<&'static dyn DefinitionHandler, Error> {
+        self.definitions.ok_or_else(|| Error::internal("the listener has no definition handler"))
+    }
+
     fn next_rotation(&self) -> usize {
         self.fetch_count.fetch_add(1, Ordering::Relaxed)
     }

@@ -128,7 +128,12 @@ mod tests {
     async fn start() -> Service {
         let node = TestNode::start(testing::start(&Disk::new(), 1_700_000_000_000)).await;
         let options = Arc::new(Options { answer_bytes_max: RESPONSE_BYTES, ..Options::default() });
-        let service = Service { session: node.session(), options, fetch_count: Arc::default() };
+        let service = Service {
+            session: node.session(),
+            options,
+            fetch_count: Arc::default(),
+            definitions: None,
+        };
         let settings = [("cleanup_policy", "compact"), ("lookups", "true")];
         let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let topic =

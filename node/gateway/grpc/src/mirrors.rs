@@ -3,7 +3,6 @@
 use kontiki_broker::Error;
 use kontiki_broker::groups::offsets::Offset;
 use kontiki_broker::mirror::MirrorRange;
-use kontiki_broker::topics::NewTopic;
 use kontiki_broker::topics::mirrors::Mirror;
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::mirrors_server::Mirrors;
@@ -25,15 +24,7 @@ async fn sync_mirror(
     service: &Service,
     request: v1::SyncMirrorRequest,
 ) -> Result<v1::SyncMirrorResponse, Error> {
-    let v1::SyncMirrorRequest { topic, source, partitions, configs, validate_only, .. } = request;
-    let (settings, if_not_exists, queue) = (Default::default(), false, None);
-    let topic = NewTopic { topic, partitions, settings, validate_only, if_not_exists, queue };
-    let configs = configs.into_iter().collect();
-    let (spec, skipped) = kontiki_kafka::mirror_spec(&service.session, (topic, source), &configs)?;
-    service.session.sync_mirror(spec).await?;
-    let mut response = v1::SyncMirrorResponse::default();
-    response.skipped = skipped.into_iter().collect();
-    Ok(response)
+    service.definitions()?.sync_mirror(&service.session, request).await
 }
 
 async fn list_mirrors(

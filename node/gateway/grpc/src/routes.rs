@@ -1,9 +1,13 @@
 //! The gRPC services of each kind of listener.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kontiki_broker::{Broker, Listener, Protocol};
+use kontiki_gateway::definitions::DefinitionHandler;
 use kontiki_proto::latest::access_server::AccessServer;
 use kontiki_proto::latest::backup_server::BackupServer;
 use kontiki_proto::latest::cluster_server::ClusterServer;
@@ -23,6 +27,9 @@ use kontiki_proto::latest::schemas_server::SchemasServer;
 use kontiki_proto::latest::topics_server::TopicsServer;
 use kontiki_proto::latest::tracking_server::TrackingServer;
 use kontiki_proto::latest::transactions_server::TransactionsServer;
+use tonic::body::Body;
+use tonic::codegen::{Service, StdError};
+use tonic::server::NamedService as _;
 use tonic::service::Routes;
 
 use crate::authentication::{AuthenticatedService, CallAuthenticator};
@@ -37,12 +44,14 @@ struct Layers {
 }
 
 /// Wraps a gRPC service with authentication, memory accounting and a limit on the request size.
+/// Returns it with its name.
 macro_rules! service {
     ($layers:expr, $server:ident, $bytes_max:expr) => {{
         let bytes_max = $bytes_max;
         let serve = move |service| $server::from_arc(service).max_decoding_message_size(bytes_max);
         let authenticated = AuthenticatedService::new(&$layers.authenticator, serve);
-        Metered::new(authenticated, &$layers.broker.memory(), &$layers.costs, bytes_max)
+        let name = $server::<crate::Service>::NAME;
+        (name, Metered::new(authenticated, &$layers.broker.memory(), &$layers.costs, bytes_max))
     }};
 }
 
@@ -50,37 +59,72 @@ macro_rules! service {
 /// additional listener, or `None` for the node's default listener.
 // Not inlined, so that tonic's generic servers are compiled once instead of in each calling crate.
 #[must_use]
-pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Routes {
+pub fn routes(
+    broker: Broker,
+    options: &Options,
+    listener: Option<&str>,
+    definitions: &'static dyn DefinitionHandler,
+) -> Routes {
     let listener = Listener { protocol: Protocol::Grpc, name: listener.map(Arc::from) };
-    let authenticator = CallAuthenticator::new(broker.clone(), listener, options);
+    let authenticator = CallAuthenticator::new(broker.clone(), listener, options, definitions);
     let layers = Layers { broker, authenticator, costs: Arc::new(DecodeCosts::new()) };
-    let admin_bytes_max = options.admin_message_bytes_max;
-    let routes = data_routes(&layers, options)
-        .add_service(service!(layers, TopicsServer, admin_bytes_max))
-        .add_service(service!(layers, GroupsServer, admin_bytes_max))
-        .add_service(service!(layers, ClusterServer, admin_bytes_max))
-        .add_service(service!(layers, AccessServer, admin_bytes_max))
-        .add_service(service!(layers, SchemasServer, options.message_bytes_max))
-        .add_service(service!(layers, DefinitionsServer, options.message_bytes_max))
-        .add_service(service!(layers, BackupServer, options.message_bytes_max));
+    let (bytes_max, admin_bytes_max) = (options.message_bytes_max, options.admin_message_bytes_max);
+    let services = [
+        service!(layers, LogServer, bytes_max),
+        service!(layers, LookupsServer, bytes_max),
+        service!(layers, MirrorsServer, bytes_max),
+        service!(layers, TrackingServer, admin_bytes_max),
+        service!(layers, QueueServer, bytes_max),
+        service!(layers, InspectionServer, admin_bytes_max),
+        service!(layers, ExchangesServer, bytes_max),
+        service!(layers, RequestsServer, bytes_max),
+        service!(layers, TransactionsServer, bytes_max),
+        service!(layers, EventsServer, bytes_max),
+        service!(layers, PubSubServer, admin_bytes_max),
+        service!(layers, FeedsServer, admin_bytes_max),
+        service!(layers, TopicsServer, admin_bytes_max),
+        service!(layers, GroupsServer, admin_bytes_max),
+        service!(layers, ClusterServer, admin_bytes_max),
+        service!(layers, AccessServer, admin_bytes_max),
+        service!(layers, SchemasServer, bytes_max),
+        service!(layers, DefinitionsServer, bytes_max),
+        service!(layers, BackupServer, bytes_max),
+    ];
+    let routes = services.into_iter().fold(Routes::default(), add_named);
     add_standard_services(routes, &layers, options).prepare()
 }
 
-/// Builds the routes of the gRPC services that carry records and messages.
-fn data_routes(layers: &Layers, options: &Options) -> Routes {
-    let bytes_max = options.message_bytes_max;
-    Routes::new(service!(layers, LogServer, bytes_max))
-        .add_service(service!(layers, LookupsServer, bytes_max))
-        .add_service(service!(layers, MirrorsServer, bytes_max))
-        .add_service(service!(layers, TrackingServer, options.admin_message_bytes_max))
-        .add_service(service!(layers, QueueServer, bytes_max))
-        .add_service(service!(layers, InspectionServer, options.admin_message_bytes_max))
-        .add_service(service!(layers, ExchangesServer, bytes_max))
-        .add_service(service!(layers, RequestsServer, bytes_max))
-        .add_service(service!(layers, TransactionsServer, bytes_max))
-        .add_service(service!(layers, EventsServer, bytes_max))
-        .add_service(service!(layers, PubSubServer, options.admin_message_bytes_max))
-        .add_service(service!(layers, FeedsServer, options.admin_message_bytes_max))
+/// Like [`Routes::add_service`], which takes the name from the type, and so compiles the router's
+/// layers again for each service.
+pub(super) fn add_named<S>(routes: Routes, (name, service): (&str, S)) -> Routes
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+    S: Clone + Send + Sync + 'static,
+    S::Future: Send,
+{
+    routes.into_axum_router().route_service(&format!("/{name}/{{*rest}}"), Route(service)).into()
+}
+
+/// Converts the router's request body to tonic's.
+#[derive(Clone)]
+struct Route<S>(S);
+
+impl<S, B> Service<http::Request<B>> for Route<S>
+where
+    S: Service<http::Request<Body>>,
+    B: http_body::Body<Data = Bytes, Error: Into<StdError>> + Send + 'static,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = S::Future;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<B>) -> S::Future {
+        self.0.call(request.map(Body::new))
+    }
 }
 
 /// Adds the gRPC health and reflection services.

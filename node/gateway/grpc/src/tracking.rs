@@ -134,7 +134,15 @@ mod tests {
         let (messages, timeout) = (vec![NewMessage::default()], Duration::from_secs(30));
         let id =
             session.send(Send { queue, messages, timeout }).await.unwrap().remove(0).message_id;
-        (Service { session, options: Arc::default(), fetch_count: Arc::default() }, id)
+        (
+            Service {
+                session,
+                options: Arc::default(),
+                fetch_count: Arc::default(),
+                definitions: None,
+            },
+            id,
+        )
     }
 
     async fn find(service: &Service, id: &str) -> Result<v1::FindMessageResponse, Code> {

@@ -200,7 +200,8 @@ async fn serve_clients(
     match protocol {
         ListenProtocol::Grpc => {
             let clients = listeners::client_server(&config.server.client, &config.grpc);
-            let routes = kontiki_grpc::routes(broker, &config.grpc, name);
+            let routes =
+                kontiki_grpc::routes(broker, &config.grpc, name, &kontiki_definitions::Handler);
             kontiki_grpc::serve(clients, acceptor, routes, stop).await?;
         }
         ListenProtocol::Kurrentdb => {

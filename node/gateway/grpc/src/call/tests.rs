@@ -29,7 +29,7 @@ async fn slow_manual(service: &Service, (): (), call: Call) -> Result<Duration, 
 async fn only_a_timed_handler_is_canceled_at_the_deadline() {
     let node = Box::pin(TestNode::start(testing::start(&Disk::new(), 1_700_000_000_000))).await;
     let (session, options) = (node.session(), Arc::new(Options::default()));
-    let service = Service { session, options, fetch_count: Arc::default() };
+    let service = Service { session, options, fetch_count: Arc::default(), definitions: None };
 
     timed(&service, "create_topic", request("3S"), slow).await.unwrap();
     let status = timed(&service, "create_topic", request("1S"), slow).await.unwrap_err();
@@ -38,4 +38,19 @@ async fn only_a_timed_handler_is_canceled_at_the_deadline() {
 
     let left = manual(&service, "fetch", request("1S"), slow_manual).await.unwrap();
     assert_eq!(left.into_inner(), Duration::from_millis(950));
+}
+
+#[tokio::test]
+async fn a_timer_expires_although_the_task_has_no_budget() {
+    let mut timer = Deadline::from_metadata(request("0S").metadata()).timer("fetch");
+    let mut busy = Box::pin(async {
+        loop {
+            tokio::task::coop::consume_budget().await;
+        }
+    });
+    let expired = std::future::poll_fn(|context| {
+        assert!(busy.as_mut().poll(context).is_pending());
+        timer.poll_expired(context)
+    });
+    tokio::time::timeout(Duration::from_secs(60), expired).await.unwrap();
 }

@@ -43,7 +43,12 @@ async fn start() -> Service {
 
 async fn start_on(node: &TestNode) -> Service {
     let options = Arc::new(Options { answer_bytes_max: RESPONSE_BYTES, ..Options::default() });
-    let service = Service { session: node.session(), options, fetch_count: Arc::default() };
+    let service = Service {
+        session: node.session(),
+        options,
+        fetch_count: Arc::default(),
+        definitions: None,
+    };
     let queue = v1::CreateQueueRequest { queue: "q".to_owned(), ..Default::default() };
     service.create_queue(Request::new(queue)).await.unwrap();
     register(&service, "s", v1::SchemaFormat::Json, "{}").await;

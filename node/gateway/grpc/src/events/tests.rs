@@ -31,7 +31,7 @@ fn config() -> BrokerConfig {
 
 fn service(session: Session) -> Service {
     let options = Arc::new(Options { answer_bytes_max: SMALL_RESPONSE, ..Options::default() });
-    Service { session, options, fetch_count: Arc::default() }
+    Service { session, options, fetch_count: Arc::default(), definitions: None }
 }
 
 async fn start() -> Service {

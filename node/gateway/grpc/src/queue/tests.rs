@@ -15,7 +15,7 @@ async fn an_invalid_body_is_an_invalid_argument_that_names_the_message_and_the_f
     let node = Box::pin(TestNode::start(testing::start(&Disk::new(), 1_700_000_000_000))).await;
     let (session, options) = (node.session(), Arc::new(Options::default()));
     let settings = orders::register(&session).await.into_iter().collect();
-    let service = Service { session, options, fetch_count: Arc::default() };
+    let service = Service { session, options, fetch_count: Arc::default(), definitions: None };
     let queue = v1::CreateQueueRequest { queue: "q".to_owned(), settings, ..Default::default() };
     service.create_queue(Request::new(queue)).await.unwrap();
     let send = |bodies: [&'static str; 2]| {

@@ -24,6 +24,7 @@ async fn start(options: Options) -> Service {
         session: node.session(),
         options: Arc::new(options),
         fetch_count: Arc::default(),
+        definitions: None,
     };
     let topic = v1::CreateTopicRequest { topic: "t".to_owned(), ..Default::default() };
     service.create_topic(Request::new(topic)).await.expect("the topic is new");
