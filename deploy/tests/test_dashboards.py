@@ -59,9 +59,7 @@ def free_port(following: tuple[int, ...] = ()) -> int:
 @contextmanager
 def running(*command: str | Path, log: Path) -> Iterator[None]:
     with log.open("w") as output:
-        process = subprocess.Popen(
-            list(map(str, command)), stdout=output, stderr=subprocess.STDOUT
-        )
+        process = subprocess.Popen(list(map(str, command)), stdout=output, stderr=subprocess.STDOUT)
     try:
         yield
     finally:
@@ -160,9 +158,7 @@ def test_every_panel_shows_something(prometheus: str) -> None:
     assert len(silent) > 100
     until = time.monotonic() + PATIENCE_S
     while silent and time.monotonic() < until:
-        silent = {
-            key: query for key, query in silent.items() if not ask(prometheus, query)
-        }
+        silent = {key: query for key, query in silent.items() if not ask(prometheus, query)}
         time.sleep(0.5)
     assert sorted(silent) == []
 

@@ -43,9 +43,7 @@ def test_the_same_program_is_packed_to_the_same_bytes(packages: list[Path]) -> N
         assert (packages[0] / name).read_bytes() == (packages[1] / name).read_bytes()
 
 
-def test_the_package_has_what_a_machine_needs(
-    packages: list[Path], tmp_path: Path
-) -> None:
+def test_the_package_has_what_a_machine_needs(packages: list[Path], tmp_path: Path) -> None:
     (deb,) = packages[0].glob("*.deb")
     run("dpkg-deb", "-R", deb, tmp_path)
     assert "kontiki " in run(tmp_path / "usr/bin/kontiki", "version")
@@ -62,15 +60,11 @@ def test_the_package_has_what_a_machine_needs(
         run("sh", "-n", tmp_path / "DEBIAN" / script)
 
 
-@pytest.mark.skipif(
-    not shutil.which("systemd-analyze"), reason="systemd-analyze is not installed"
-)
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd-analyze is not installed")
 def test_the_unit_is_valid_and_confined(tmp_path: Path) -> None:
     unit = (DEPLOY / "systemd/kontiki.service").read_text()
     # It has to exist for the check.
-    (tmp_path / "kontiki.service").write_text(
-        unit.replace("/usr/bin/kontiki", "/bin/true")
-    )
+    (tmp_path / "kontiki.service").write_text(unit.replace("/usr/bin/kontiki", "/bin/true"))
     assert run("systemd-analyze", "verify", tmp_path / "kontiki.service") == ""
     run(
         "systemd-analyze",
@@ -83,22 +77,16 @@ def test_the_unit_is_valid_and_confined(tmp_path: Path) -> None:
 
 def test_the_compose_file_is_valid() -> None:
     run("check-jsonschema", "--builtin-schema", "vendor.compose-spec", COMPOSE)
-    services: dict[str, dict[str, Any]] = yaml.safe_load(COMPOSE.read_text())[
-        "services"
-    ]
+    services: dict[str, dict[str, Any]] = yaml.safe_load(COMPOSE.read_text())["services"]
     for name, service in services.items():
         assert ":" in service["image"], f"{name} has no version"
         for port in service.get("ports", []):
             assert port.startswith("127.0.0.1:"), f"{name} can be reached from outside"
         for volume in service["volumes"]:
             source = volume.split(":")[0]
-            assert not source.startswith("./compose") or (DEPLOY / source).exists(), (
-                source
-            )
+            assert not source.startswith("./compose") or (DEPLOY / source).exists(), source
     for name in ["one", "two", "three"]:
-        variables = {
-            key: str(value) for key, value in services[name]["environment"].items()
-        }
+        variables = {key: str(value) for key, value in services[name]["environment"].items()}
         check = ["config", "check", "--skip-files"]
         assert run(os.environ["KONTIKI_BIN"], *check, **variables) == "valid\n"
 
@@ -110,7 +98,5 @@ def test_the_image_and_the_compose_file_expose_every_protocol() -> None:
     assert ports <= set(exposed)
     services = yaml.safe_load(COMPOSE.read_text())["services"]
     assert {port.split(":")[1] for port in services["one"]["ports"]} == ports
-    published = [
-        port.split(":")[1] for one in services.values() for port in one.get("ports", [])
-    ]
+    published = [port.split(":")[1] for one in services.values() for port in one.get("ports", [])]
     assert len(set(published)) == len(published)

@@ -24,9 +24,7 @@ RUNBOOKS = ROOT / "docs/runbooks"
 Object = dict[str, Any]
 
 ALERTS: list[Object] = [
-    rule
-    for group in yaml.safe_load(RULES.read_text())["groups"]
-    for rule in group["rules"]
+    rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]
 ]
 BOARDS: dict[str, Object] = {
     path.stem: json.loads(path.read_text())
@@ -49,9 +47,7 @@ def run(*command: str | Path) -> None:
 def documented() -> set[str]:
     """The names of all series, from the list for people."""
     names = set()
-    rows = "".join(
-        (ROOT / f"docs/reference/{it}.md").read_text() for it in ["metrics", "links"]
-    )
+    rows = "".join((ROOT / f"docs/reference/{it}.md").read_text() for it in ["metrics", "links"])
     for name, kind in re.findall(r"^\| `(\w+)` \| (\w+) \|", rows, re.MULTILINE):
         parts = ["_bucket", "_sum", "_count"] if kind == "histogram" else [""]
         names |= {name + part for part in parts}

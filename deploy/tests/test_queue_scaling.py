@@ -25,9 +25,7 @@ CASES = {
 }
 
 
-def gauges(
-    node: str, values: str, namespace: str = "kontiki", queue: str = "jobs"
-) -> list[Object]:
+def gauges(node: str, values: str, namespace: str = "kontiki", queue: str = "jobs") -> list[Object]:
     names = ["kontiki_broker_queue_available", "kontiki_broker_queue_leased"]
     return [series(it, values, node, namespace, f', queue="{queue}"') for it in names]
 

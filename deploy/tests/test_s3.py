@@ -28,14 +28,10 @@ LOCK = (
     b"</Rule></ObjectLockConfiguration>"
 )
 
-pytestmark = pytest.mark.skipif(
-    not shutil.which("weed"), reason="SeaweedFS is not installed"
-)
+pytestmark = pytest.mark.skipif(not shutil.which("weed"), reason="SeaweedFS is not installed")
 
 
-def put(
-    store: str, path: str, body: bytes = b"", more: dict[str, str] | None = None
-) -> int:
+def put(store: str, path: str, body: bytes = b"", more: dict[str, str] | None = None) -> int:
     """Sends a request with an AWS signature (version 4), and returns its status."""
     now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     scope = f"{now[:8]}/{REGION}/s3/aws4_request"
@@ -124,14 +120,10 @@ def cluster(folder: Path, store: str) -> Iterator[dict[str, str]]:
         }
 
 
-def kontiki(
-    variables: dict[str, str], words: str, given: str = "", status: int = 0
-) -> str:
+def kontiki(variables: dict[str, str], words: str, given: str = "", status: int = 0) -> str:
     """Returns the output, or the error if a failure is expected."""
     command = [shutil.which(KONTIKI) or KONTIKI, *words.split()]
-    done = subprocess.run(
-        command, env=variables, input=given, capture_output=True, text=True
-    )
+    done = subprocess.run(command, env=variables, input=given, capture_output=True, text=True)
     assert done.returncode == status, done.stderr
     assert SECRET not in done.stdout + done.stderr
     return done.stderr if status else done.stdout
@@ -179,9 +171,7 @@ def test_retention_keeps_the_newest_backups_and_those_of_other_clusters(
         backup(variables, f"verify {target} --backup={name}")
 
 
-def test_a_data_directory_is_recovered_into_a_locked_bucket(
-    tmp_path: Path, store: str
-) -> None:
+def test_a_data_directory_is_recovered_into_a_locked_bucket(tmp_path: Path, store: str) -> None:
     target = "s3://locked/recovered"
     with cluster(tmp_path / "old", store) as variables:
         kontiki(variables, "topic create letters --partitions=1")

@@ -2,10 +2,11 @@
 
 from dataclasses import dataclass
 
-from kontiki.cqrs import CommandReply, Saga, Timeout
 from names import ORDER_COMMANDS, PAYMENT_COMMANDS
 from orders import CancelOrder, MarkOrderPaid, OrderCreated
 from payments import ChargePayment, RefundPayment
+
+from kontiki.cqrs import CommandReply, Saga, Timeout
 
 PAYMENT_TIMEOUT_SECONDS = 3
 

@@ -12,9 +12,10 @@ from datetime import date, datetime
 from decimal import Decimal
 from urllib.parse import quote
 
+from orders import Item, Order, OrderCancelled, OrderCreated, OrderEvent, OrderPaid, OrderShipped
+
 from kontiki import Event
 from kontiki.cqrs import Projector, Query, ReadModel, View
-from orders import Item, Order, OrderCancelled, OrderCreated, OrderEvent, OrderPaid, OrderShipped
 
 
 @dataclass

@@ -10,12 +10,13 @@ import uuid
 from decimal import Decimal
 
 import names
-from kontiki import Client, EventFilter, KontikiError
-from kontiki.cqrs import CommandBus, QueryBus, RejectedError
 from orders import CreateOrder, Item, ShipOrder
 from processes import Services, dev_cluster
 from queries import GetOrderById, GetOrdersByCustomer, GetOrdersSummary
 from services import SERVICES, set_up
+
+from kontiki import Client, EventFilter, KontikiError
+from kontiki.cqrs import CommandBus, QueryBus, RejectedError
 
 
 def place_orders(client: Client) -> None:

@@ -9,8 +9,6 @@ import sys
 
 import names
 from checkout import Checkout
-from kontiki import Client, EventFilter
-from kontiki.cqrs import CommandHandlers, QueryHandlers, ReadModel, Repository, SagaRunner
 from orders import CancelOrder, CreateOrder, MarkOrderPaid, Order, ShipOrder
 from payments import ChargePayment, Payment, RefundPayment
 from queries import (
@@ -20,6 +18,9 @@ from queries import (
     OrderProjector,
     OrderQueries,
 )
+
+from kontiki import Client, EventFilter
+from kontiki.cqrs import CommandHandlers, QueryHandlers, ReadModel, Repository, SagaRunner
 
 
 def set_up(client: Client) -> None:

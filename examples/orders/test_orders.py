@@ -19,12 +19,13 @@ from decimal import Decimal
 from pathlib import Path
 
 import names
-from kontiki import Client
-from kontiki.cqrs import CommandBus, QueryBus, RejectedError
 from orders import CreateOrder, Item, ShipOrder
 from processes import Services, dev_cluster
 from queries import GetOrderById, GetOrdersByCustomer, GetOrdersSummary, OrderView, Summary
 from services import SERVICES, read_model, set_up
+
+from kontiki import Client
+from kontiki.cqrs import CommandBus, QueryBus, RejectedError
 
 SEED = int(os.environ.get("ORDERS_SEED", 1))
 CUSTOMERS = ["ann", "ann/b", "cy"]

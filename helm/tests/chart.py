@@ -24,17 +24,13 @@ def helm(*arguments: str | Path, values: Object | None = None) -> str:
     command = [os.environ.get("HELM", "helm"), *map(str, arguments)]
     if values is not None:
         command += ["-f", "-"]
-    done = subprocess.run(
-        command, input=json.dumps(values), capture_output=True, text=True
-    )
+    done = subprocess.run(command, input=json.dumps(values), capture_output=True, text=True)
     if done.returncode != 0:
         raise ValueError(done.stderr + done.stdout)
     return done.stdout
 
 
-def render(
-    values: Object | None = None, chart: Path = CHART, kubernetes: str = "1.33"
-) -> Objects:
+def render(values: Object | None = None, chart: Path = CHART, kubernetes: str = "1.33") -> Objects:
     """The objects of an installation."""
     where = ["-n", NAMESPACE, "--kube-version", kubernetes]
     return Objects(helm("template", "kontiki", chart, *where, values=values or {}))
@@ -45,9 +41,7 @@ class Objects(dict[str, Object]):
 
     def __init__(self, text: str) -> None:
         objects = [each for each in yaml.safe_load_all(text) if each]
-        super().__init__(
-            {f"{each['kind']}/{each['metadata']['name']}": each for each in objects}
-        )
+        super().__init__({f"{each['kind']}/{each['metadata']['name']}": each for each in objects})
 
     @property
     def pod(self) -> Object:
@@ -63,9 +57,7 @@ class Objects(dict[str, Object]):
 
     def pods(self) -> list[Object]:
         """Everything that becomes a pod."""
-        owners = [
-            each for each in self.values() if each["kind"] in ["StatefulSet", "Job"]
-        ]
+        owners = [each for each in self.values() if each["kind"] in ["StatefulSet", "Job"]]
         pods = [each for each in self.values() if each["kind"] == "Pod"]
         return [each["spec"]["template"] for each in owners] + pods
 
@@ -78,7 +70,5 @@ def upgradable(folder: Path) -> Path:
     found = r'(get .Values.global.found (printf "\1/%s" \2) | default dict)'
     for template in (*copy.rglob("*.yaml"), *copy.rglob("*.tpl")):
         template.write_text(re.sub(pattern, found, template.read_text()))
-        assert "lookup" not in template.read_text(), (
-            f"{template} looks up something else"
-        )
+        assert "lookup" not in template.read_text(), f"{template} looks up something else"
     return copy

@@ -34,9 +34,7 @@ PER_SECOND = 100
 
 def run(*command: str | Path, stdin: str | None = None, check: bool = True) -> str:
     """The output of a command; its complaint is shown where it fails."""
-    done = subprocess.run(
-        list(map(str, command)), input=stdin, capture_output=True, text=True
-    )
+    done = subprocess.run(list(map(str, command)), input=stdin, capture_output=True, text=True)
     if check and done.returncode != 0:
         raise SystemExit(f"{' '.join(map(str, command))}\n{done.stdout}{done.stderr}")
     return done.stdout
@@ -67,9 +65,7 @@ def wait_until(what: str, done: Callable[[], bool], seconds: int = 300) -> None:
 
 def pods() -> list[dict[str, Any]]:
     """The pods of nodes."""
-    found = kubectl(
-        "get", "pods", "-l", "app.kubernetes.io/component=node", "-o", "json"
-    )
+    found = kubectl("get", "pods", "-l", "app.kubernetes.io/component=node", "-o", "json")
     items: list[dict[str, Any]] = json.loads(found)["items"]
     return items
 
@@ -82,9 +78,7 @@ def ready() -> int:
         if "deletionTimestamp" not in pod["metadata"]
         for condition in pod["status"].get("conditions", [])
     ]
-    return sum(
-        each["type"] == "Ready" and each["status"] == "True" for each in conditions
-    )
+    return sum(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
 
 
 def wait_healthy(nodes: int) -> None:
@@ -98,9 +92,7 @@ class Load:
 
     def __init__(self) -> None:
         kontiki("topic", "create", TOPIC, "--partitions", "8")
-        created = kontiki(
-            "user", "create", TOPIC, "--role", "writer", "--output", "json"
-        )
+        created = kontiki("user", "create", TOPIC, "--role", "writer", "--output", "json")
         self.password: str = json.loads(created)["password"]
         self.start("consumer", ["consume", TOPIC, "--from", "earliest"])
         self.names = [f"producer-{number}" for number in range(PRODUCERS)]
@@ -216,9 +208,7 @@ def evict(pod: str) -> bool:
         }
         path = f"/api/v1/namespaces/{SPACE}/pods/{pod}/eviction"
         command = ["kubectl", "create", "--raw", path, "-f", "-"]
-        done = subprocess.run(
-            command, input=json.dumps(eviction), capture_output=True, text=True
-        )
+        done = subprocess.run(command, input=json.dumps(eviction), capture_output=True, text=True)
         if done.returncode == 0:
             return True
         if "disruption budget" in done.stderr:
@@ -272,12 +262,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--image", required=True, help="Image to test; must be available to the cluster"
     )
-    parser.add_argument(
-        "--set", action="append", default=[], help="Set a chart value (NAME=VALUE)"
-    )
-    parser.add_argument(
-        "--keep", action="store_true", help="Keep the namespace after the test"
-    )
+    parser.add_argument("--set", action="append", default=[], help="Set a chart value (NAME=VALUE)")
+    parser.add_argument("--keep", action="store_true", help="Keep the namespace after the test")
     parser.add_argument(
         "--own-secrets",
         action="store_true",

@@ -37,9 +37,7 @@ def test_the_job_deletes_as_asked_and_reads_an_existing_config_map() -> None:
     assert flags[-1] not in str(other)
 
 
-@pytest.mark.parametrize(
-    "change", [{"file": ""}, {"configMapName": "mine"}, {"prefix": "a."}]
-)
+@pytest.mark.parametrize("change", [{"file": ""}, {"configMapName": "mine"}, {"prefix": "a."}])
 def test_contradictory_values_are_refused(change: Object) -> None:
     with pytest.raises(ValueError, match=r"requires? (either )?apply\."):
         render({"apply": APPLY | change})

@@ -88,9 +88,7 @@ def test_the_defaults_have_no_console_setting_that_an_older_image_rejects() -> N
     assert not [each for each in objects.node["env"] if "CONSOLE__" in each["name"]]
 
 
-def run_in_pod(
-    objects: Objects, tmp_path: Path, *words: str
-) -> subprocess.CompletedProcess[str]:
+def run_in_pod(objects: Objects, tmp_path: Path, *words: str) -> subprocess.CompletedProcess[str]:
     """Runs a command with the configuration file and the variables of a node."""
     config = objects["ConfigMap/" + objects_name(objects)]["data"]
     (tmp_path / "kontiki.toml").write_text(config["kontiki.toml"])
@@ -105,9 +103,7 @@ def run_in_pod(
 
 
 def objects_name(objects: Objects) -> str:
-    return next(name for name in objects if name.startswith("StatefulSet/")).split("/")[
-        1
-    ]
+    return next(name for name in objects if name.startswith("StatefulSet/")).split("/")[1]
 
 
 def node_of(objects: Objects) -> Object:
@@ -132,9 +128,7 @@ def test_a_new_chart_restarts_nodes_only_for_a_new_image(tmp_path: Path) -> None
     (chart / "Chart.yaml").write_text(yaml.safe_dump(about))
     values = {"image": {"tag": "1"}, "global": {"found": {}}}
     old, new = render(values), render(values, chart)
-    assert (
-        old["StatefulSet/kontiki"]["metadata"] != new["StatefulSet/kontiki"]["metadata"]
-    )
+    assert old["StatefulSet/kontiki"]["metadata"] != new["StatefulSet/kontiki"]["metadata"]
     # Neither may change: the pods would restart, and Kubernetes refuses the rest of it.
     assert old["StatefulSet/kontiki"]["spec"] == new["StatefulSet/kontiki"]["spec"]
 
@@ -154,9 +148,7 @@ def test_what_was_generated_stays(tmp_path: Path) -> None:
     for name in ["tls", "authority", "access"]:
         assert data(first, name) == data(second, name)
         assert (
-            first[f"Secret/kontiki-{name}"]["metadata"]["annotations"][
-                "helm.sh/resource-policy"
-            ]
+            first[f"Secret/kontiki-{name}"]["metadata"]["annotations"]["helm.sh/resource-policy"]
             == "keep"
         )
 
@@ -197,9 +189,7 @@ def test_a_running_release_is_encrypted_step_by_step(tmp_path: Path) -> None:
         assert ("KONTIKI_INSECURE" in names) == (values != steps[-1])
         for later in steps[number + 2 :]:
             policies = '"(only|preferred)" to "(accepted|refused)"'
-            with pytest.raises(
-                ValueError, match=f"{policies}: see docs/operate/kubernetes.md"
-            ):
+            with pytest.raises(ValueError, match=f"{policies}: see docs/operate/kubernetes.md"):
                 render({"global": {"found": dict(objects)}, **later}, chart)
         found = dict(objects)
     # Both ways, where nodes have certificates; others know each other by a secret.
@@ -248,9 +238,7 @@ def check_commands(pods: list[Object]) -> None:
         for container in spec["containers"] + spec.get("initContainers", []):
             commands.append(container["args"])
             if "lifecycle" in container:
-                program, *arguments = container["lifecycle"]["preStop"]["exec"][
-                    "command"
-                ]
+                program, *arguments = container["lifecycle"]["preStop"]["exec"]["command"]
                 assert program == "kontiki"
                 commands.append(arguments)
     assert commands
@@ -277,9 +265,7 @@ def test_a_stop_is_over_before_the_grace_period() -> None:
 def test_rules_and_dashboards_come_with_the_chart(tmp_path: Path) -> None:
     chart = upgradable(tmp_path)
     (chart / "rules").mkdir(exist_ok=True)
-    (chart / "rules/kontiki.yml").write_text(
-        "groups:\n  - name: kontiki\n    rules: []\n"
-    )
+    (chart / "rules/kontiki.yml").write_text("groups:\n  - name: kontiki\n    rules: []\n")
     (chart / "dashboards").mkdir(exist_ok=True)
     (chart / "dashboards/overview.json").write_text('{"title": "{{ node }}"}')
     objects = render({"global": {"found": {}}, "monitoring": {"enabled": True}}, chart)
@@ -291,26 +277,17 @@ def test_rules_and_dashboards_come_with_the_chart(tmp_path: Path) -> None:
 
 def test_services_and_budgets_are_for_nodes_only() -> None:
     objects = render({"external": {"enabled": True, "domain": "example.com"}})
-    nodes = objects.pod["metadata"]["labels"] | {
-        "statefulset.kubernetes.io/pod-name": "kontiki-0"
-    }
-    others = [
-        each["metadata"]["labels"] for each in objects.pods() if each != objects.pod
-    ]
+    nodes = objects.pod["metadata"]["labels"] | {"statefulset.kubernetes.io/pod-name": "kontiki-0"}
+    others = [each["metadata"]["labels"] for each in objects.pods() if each != objects.pod]
     assert others
     selectors = [
-        each["spec"]["selector"]
-        for each in objects.values()
-        if each["kind"] == "Service"
+        each["spec"]["selector"] for each in objects.values() if each["kind"] == "Service"
     ] + [
         objects["PodDisruptionBudget/kontiki"]["spec"]["selector"]["matchLabels"],
         objects["StatefulSet/kontiki"]["spec"]["selector"]["matchLabels"],
         objects["NetworkPolicy/kontiki"]["spec"]["podSelector"]["matchLabels"],
     ]
-    assert (
-        sum(selector.items() <= nodes.items() for selector in selectors)
-        == len(selectors) - 2
-    )
+    assert sum(selector.items() <= nodes.items() for selector in selectors) == len(selectors) - 2
     for selector in selectors:
         assert not any(selector.items() <= labels.items() for labels in others)
 

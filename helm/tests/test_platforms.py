@@ -138,9 +138,7 @@ def parent(folder: Path, *aliases: str) -> Path:
         for it in aliases
     ]
     about = {"apiVersion": "v2", "name": "shop", "version": "1.0.0"}
-    (folder / "Chart.yaml").write_text(
-        json.dumps(about | {"dependencies": dependencies})
-    )
+    (folder / "Chart.yaml").write_text(json.dumps(about | {"dependencies": dependencies}))
     return folder
 
 
@@ -382,9 +380,7 @@ def test_an_older_release_keeps_an_external_port_of_a_newer_gateway(
     external: Object = {"enabled": True, "domain": "example.com", "port": port}
     objects = render({"external": external})
     ports = objects.node["ports"]
-    assert [each["name"] for each in ports if each["containerPort"] == port] == [
-        "outside"
-    ]
+    assert [each["name"] for each in ports if each["containerPort"] == port] == ["outside"]
     served = objects["Service/kontiki"]["spec"]["ports"]
     assert {each["targetPort"] for each in served} <= {each["name"] for each in ports}
     install = ["install", "kontiki", str(CHART), "--dry-run=client"]

@@ -22,10 +22,7 @@ app.conf.update(
 
 
 def deaths() -> list[str]:
-    return [
-        death["queue"]
-        for death in (current_task.request.headers or {}).get("x-death", [])
-    ]
+    return [death["queue"] for death in (current_task.request.headers or {}).get("x-death", [])]
 
 
 def die_once() -> str:

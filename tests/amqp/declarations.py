@@ -10,9 +10,7 @@ import pika
 from _api import api, connect, eventually, run
 
 
-def refused(
-    connection: Any, code: int, text: str, method: str, *args: Any, **more: Any
-) -> None:
+def refused(connection: Any, code: int, text: str, method: str, *args: Any, **more: Any) -> None:
     try:
         getattr(connection.channel(), method)(*args, **more)
     except (pika.exceptions.ChannelClosed, pika.exceptions.ConnectionClosed) as closed:
@@ -91,9 +89,7 @@ def exchange_refusals(host: str) -> None:
     channel.exchange_declare("x", "topic")
     channel.exchange_declare("amq.topic", "topic", durable=True)
     channel.queue_bind("q", "x", "#")
-    refused(
-        other, 406, "received 'direct' but current is 'topic'", "exchange_declare", "x"
-    )
+    refused(other, 406, "received 'direct' but current is 'topic'", "exchange_declare", "x")
     refused(other, 406, "arg 'durable'", "exchange_declare", "x", "topic", durable=True)
     refused(other, 404, "no exchange 'n'", "exchange_declare", "n", passive=True)
     refused(other, 403, "reserved prefix", "exchange_declare", "amq.x")
@@ -102,9 +98,7 @@ def exchange_refusals(host: str) -> None:
     refused(other, 406, "in use", "exchange_delete", "x", if_unused=True)
     refused(other, 404, "no queue 'n'", "queue_bind", "n", "x")
     refused(other, 404, "no exchange 'n'", "queue_bind", "q", "n")
-    refused(
-        other, 406, "x-match", "queue_bind", "q", "amq.match", "", {"x-match": "no"}
-    )
+    refused(other, 406, "x-match", "queue_bind", "q", "amq.match", "", {"x-match": "no"})
     refused(other, 406, "exchange type 'odd'", "exchange_declare", "n", "odd")
     channel.queue_unbind("n", "n", "k")
     channel.exchange_delete("n")

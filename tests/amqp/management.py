@@ -73,9 +73,7 @@ def declarations(host: str) -> None:
         api("GET", path, status=404)
         api("PUT", path, body | {"durable": "true"}, 201)
         api("PUT", path, body | {"durable": True}, 204)
-        assert (
-            "inequivalent" in api("PUT", path, body | {"durable": False}, 400)["reason"]
-        )
+        assert "inequivalent" in api("PUT", path, body | {"durable": False}, 400)["reason"]
         assert api("GET", f"{path}?columns=name") == {"name": "a/b é"}
     between = f"bindings/{host}/e/{name}/q/{name}"
     for key, arguments in [("", {}), ("a.#", {}), ("a.#", {"n": 1})]:

@@ -14,9 +14,7 @@ NODES = sys.argv[1].split(",")
 
 
 def connect(node: int) -> Any:
-    return pika.BlockingConnection(
-        pika.URLParameters(f"amqp://{NODES[node]}")
-    ).channel()
+    return pika.BlockingConnection(pika.URLParameters(f"amqp://{NODES[node]}")).channel()
 
 
 def take(channel: Any, queue: str, **options: Any) -> Any:
@@ -153,9 +151,7 @@ def hold() -> None:
 
 def killed_consumer() -> None:
     channel = connect(0)
-    channel.queue_declare(
-        "pika.jobs", durable=True, arguments={"x-queue-type": "quorum"}
-    )
+    channel.queue_declare("pika.jobs", durable=True, arguments={"x-queue-type": "quorum"})
     for number in range(100):
         channel.basic_publish("", "pika.jobs", str(number))
     command = [sys.executable, __file__, sys.argv[1], "hold"]

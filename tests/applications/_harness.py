@@ -185,9 +185,7 @@ class Cluster:
             command += ["--tls", "--set=access.enabled=true"]
             command += [f"--set=access.administrator_file={self.folder}/administrator"]
         with ExitStack() as stack:
-            self.dev = stack.enter_context(
-                background(self.folder / "dev.log", *command)
-            )
+            self.dev = stack.enter_context(background(self.folder / "dev.log", *command))
             self.dev.expect("ready")
             self.stack = stack.pop_all()
         return self

@@ -67,9 +67,7 @@ def main(names: list[str]) -> int:
     elif names:
         for name in names:
             if not any(known.startswith(name) for known in checks):
-                sys.exit(
-                    f'no check starts with "{name}"; see `scripts/applications list`'
-                )
+                sys.exit(f'no check starts with "{name}"; see `scripts/applications list`')
         checks = {k: v for k, v in checks.items() if k.startswith(tuple(names))}
     passed = sum(passes(name, check) for name, check in checks.items())
     print(f"applications: {passed} passed, {len(checks) - passed} failed")

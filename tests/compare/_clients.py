@@ -66,9 +66,7 @@ class Meter:
         if not self.count:
             raise Failure("no message was measured: increase --scale")
         own = {"rate": self.count / self.seconds, "mib": resident_mib(self.node_pids)}
-        broker, client = (
-            1e6 * it / self.count for it in (self.broker_s, self.client_s)
-        )
+        broker, client = (1e6 * it / self.count for it in (self.broker_s, self.client_s))
         cores = (self.broker_s + self.client_s) / self.seconds
         return Sample(own | figures, broker, client, cores)
 
@@ -113,9 +111,7 @@ def client_command(
     return [CLIENT, protocol, cluster.addresses(protocol), name, workload, *parameters]
 
 
-def run_library(
-    cluster: Cluster, protocol: str, workload: str, load: Mapping[str, int]
-) -> Sample:
+def run_library(cluster: Cluster, protocol: str, workload: str, load: Mapping[str, int]) -> Sample:
     """Runs a workload of the program in client/, which verifies the counts."""
     program = Program(*client_command(cluster, protocol, next(NAMES), workload, load))
     meter = Meter(cluster.node_pids, program.child.pid)

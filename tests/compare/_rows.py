@@ -67,9 +67,7 @@ ROWS = [
         DURABLE_QUEUES | {"rabbitmq": 0.6},
         "p50",
     ),
-    drain(
-        "drain-1", "400, prefetch 1", {"rabbitmq": 1.3}, count=400, window=1, repeat=3
-    ),
+    drain("drain-1", "400, prefetch 1", {"rabbitmq": 1.3}, count=400, window=1, repeat=3),
     drain(
         "drain-250",
         "50,000, prefetch 250",

@@ -63,9 +63,7 @@ def parse_arguments() -> argparse.Namespace:
         if unknown := [name for name in given if name not in known]:
             parser.error(f"unknown name {unknown[0]}: choose from {', '.join(known)}")
     options.rows = options.rows or names
-    options.rows += [
-        r.baseline[0] for r in ROWS if r.baseline and r.name in options.rows
-    ]
+    options.rows += [r.baseline[0] for r in ROWS if r.baseline and r.name in options.rows]
     if options.rounds < 1 or options.scale <= 0 or not options.dir.is_dir():
         parser.error("--rounds and --scale must be positive, and --dir must exist")
     options.binaries = {"kontiki": Path(os.environ["KONTIKI_BIN"]).absolute()}
@@ -158,9 +156,7 @@ class Comparison:
         tasks = list(self.tasks(cluster))
         was_paused = bool(cluster.children)
         cluster.resume()
-        progress(
-            f"round {round_number}: {cluster.folder.name}, pids {cluster.node_pids}"
-        )
+        progress(f"round {round_number}: {cluster.folder.name}, pids {cluster.node_pids}")
         if was_paused:
             # The nodes may reconnect or elect a leader after the pause.
             self.sample(*tasks[0], WARM_UP_SCALE)
@@ -181,9 +177,7 @@ class Comparison:
         cluster.pause()
 
     def run(self) -> None:
-        clusters = [
-            c for c in dict.fromkeys(self.clusters.values()) if any(self.tasks(c))
-        ]
+        clusters = [c for c in dict.fromkeys(self.clusters.values()) if any(self.tasks(c))]
         if any(isinstance(cluster, Nats) for cluster in clusters):
             nats_server()
         with ExitStack() as stack:
@@ -197,9 +191,7 @@ class Comparison:
                     try:
                         self.take_turn(cluster, round_number)
                     except (Failure, OSError) as error:
-                        self.fail(
-                            f"{cluster.folder.name} in round {round_number}", error
-                        )
+                        self.fail(f"{cluster.folder.name} in round {round_number}", error)
                         cluster.stop()
                         self.warm.discard(cluster)
                 # A drift of the machine's speed then favors no system.
@@ -241,9 +233,7 @@ def main() -> int:
     print(f"Rounds: {options.rounds}. Cores: {os.cpu_count()}. Minutes: {minutes:.1f}.")
     print(f"CPU steal time: {(steal_seconds() - stolen) / 60 / minutes:.0%}.")
     print(*comparison.notes, *comparison.failures, sep="\n")
-    progress(
-        f"most disk space after a sample: {comparison.disk_bytes_max / 1e9:.1f} GB"
-    )
+    progress(f"most disk space after a sample: {comparison.disk_bytes_max / 1e9:.1f} GB")
     return bool(comparison.failures)
 
 

@@ -12,10 +12,9 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
+import workloads
 from _cluster import Cluster
 from checks import eventually, require
-
-import workloads
 
 # Each object's workload, and the kind of its finding.
 CASES: dict[str, tuple[workloads.Workload, str | None]] = {
@@ -67,11 +66,7 @@ def get(cluster: Cluster, path: str) -> str:
 def console(cluster: Cluster) -> Findings:
     cards = json.loads(get(cluster, "/api/overview"))["attention"]
     assert "healthy" not in json.dumps(cards), cards
-    return {
-        key(card["kind"], it["name"], it["text"])
-        for card in cards
-        for it in card["objects"]
-    }
+    return {key(card["kind"], it["name"], it["text"]) for card in cards for it in card["objects"]}
 
 
 def metrics(cluster: Cluster) -> Findings:
@@ -82,9 +77,7 @@ def metrics(cluster: Cluster) -> Findings:
 def await_agreement(cluster: Cluster, clients: list[Future[None]]) -> None:
     expected = [EXPECTED, EXPECTED, EXPECTED - {("transaction", "open")}]
     deadline = time.monotonic() + TIMEOUT_S
-    while (
-        found := [it(cluster) for it in (command_line, console, metrics)]
-    ) != expected:
+    while (found := [it(cluster) for it in (command_line, console, metrics)]) != expected:
         for client in filter(Future.done, clients):
             client.result()
         assert time.monotonic() < deadline, [it ^ EXPECTED for it in found]

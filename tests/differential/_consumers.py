@@ -67,8 +67,7 @@ def dispatch_prefers_higher_priorities(session):
         channels = [session.connect() for _ in range(4)]
         limits = [(100, -1), (4, None), (3, 10), (3, 10)]
         consumers = [
-            consume(channel, kind, *limit)
-            for channel, limit in zip(channels, limits, strict=True)
+            consume(channel, kind, *limit) for channel, limit in zip(channels, limits, strict=True)
         ]
         session.wait_quietly()
         total = 0

@@ -86,9 +86,7 @@ def compare(servers, chosen, seeds, prefix):
     if len(seeds) >= SEEDS_FOR_ALL_VERSIONS and not prefix:
         advertised = {(api, it) for api, all in servers.versions.items() for it in all}
         unsent = sorted(advertised - servers.sent)
-        print(
-            f"Kafka: sent {len(servers.sent)} versions of {len(servers.versions)} APIs"
-        )
+        print(f"Kafka: sent {len(servers.sent)} versions of {len(servers.versions)} APIs")
         for rule in INTENDED:
             if not servers.met[rule]:
                 print(f"intended difference not met: {rule.reason}")

@@ -46,13 +46,9 @@ def create_topics(run):
     if run.usually(False, True):
         topic |= run.usually({"NumPartitions": -1, "ReplicationFactor": -1}, {})
         brokers = run.usually([1], [], [7], [1, 1])
-        topic["Assignments"] = [
-            {"PartitionIndex": run.usually(0, 1), "BrokerIds": brokers}
-        ]
+        topic["Assignments"] = [{"PartitionIndex": run.usually(0, 1), "BrokerIds": brokers}]
     topics, validate = run.usually([topic], [], [topic] * 2), run.usually(False, True)
-    run.call(
-        "CreateTopics", Topics=topics, timeoutMs=timeout(run), validateOnly=validate
-    )
+    run.call("CreateTopics", Topics=topics, timeoutMs=timeout(run), validateOnly=validate)
 
 
 def delete_topics(run):
@@ -69,9 +65,7 @@ def create_partitions(run):
     assigned = [{"BrokerIds": run.usually([1], [], [7])}]
     topic["Assignments"] = run.pick(None, None, [], assigned)
     topics, validate = run.usually([topic], [], [topic] * 2), run.usually(False, True)
-    run.call(
-        "CreatePartitions", Topics=topics, TimeoutMs=timeout(run), ValidateOnly=validate
-    )
+    run.call("CreatePartitions", Topics=topics, TimeoutMs=timeout(run), ValidateOnly=validate)
 
 
 def alter_configs(run):
@@ -109,9 +103,7 @@ def update_features(run):
     """Never changes a level, because all scenarios share it."""
     update = {"Feature": "transaction.version", "MaxVersionLevel": 2, "UpgradeType": 1}
     update |= run.usually({}, {"MaxVersionLevel": 9}, {"Feature": "unknown"})
-    run.call(
-        "UpdateFeatures", FeatureUpdates=[update], ValidateOnly=run.pick(False, True)
-    )
+    run.call("UpdateFeatures", FeatureUpdates=[update], ValidateOnly=run.pick(False, True))
 
 
 def metadata(run):
@@ -215,23 +207,17 @@ def quotas(run):
     user = {"EntityType": "user", "EntityName": run.prefix + "ann"}
     client = {"EntityType": "client-id", "EntityName": run.pick("app", None)}
     entity = run.usually(run.pick([user], [user, client]), [])
-    change = {
-        "Key": run.usually(run.pick("producer_byte_rate", "consumer_byte_rate"), "")
-    }
+    change = {"Key": run.usually(run.pick("producer_byte_rate", "consumer_byte_rate"), "")}
     change |= {
         "Value": run.usually(1e6, 0, -1, 0.5),
         "Remove": run.usually(False, True),
     }
     entry = {"Entity": entity, "Ops": run.usually([change], [], [change] * 2)}
-    run.call(
-        "AlterClientQuotas", Entries=[entry], ValidateOnly=run.usually(False, True)
-    )
+    run.call("AlterClientQuotas", Entries=[entry], ValidateOnly=run.usually(False, True))
     components = [user | {"MatchType": 0, "Match": user["EntityName"]}]
     client |= {"MatchType": run.pick(0, 1, 2), "Match": run.pick(None, "", "app")}
     components += run.pick([], [client])
-    run.call(
-        "DescribeClientQuotas", Components=components, Strict=run.pick(False, True)
-    )
+    run.call("DescribeClientQuotas", Components=components, Strict=run.pick(False, True))
 
 
 def credentials(run):
@@ -242,13 +228,9 @@ def credentials(run):
     user = {"Name": name, "Mechanism": mechanism, "Salt": b"salt" * 4}
     user["Iterations"] = run.usually(4_096, 0, -1, 20_000)
     user["SaltedPassword"] = bytes(64 if mechanism == 2 else 32)
-    change = {
-        run.pick("Upsertions", "Upsertions", "Deletions"): [user] * run.usually(1, 2)
-    }
+    change = {run.pick("Upsertions", "Upsertions", "Deletions"): [user] * run.usually(1, 2)}
     run.call("AlterUserScramCredentials", **change)
-    run.call(
-        "DescribeUserScramCredentials", Users=run.usually([user], [user] * 2, [], None)
-    )
+    run.call("DescribeUserScramCredentials", Users=run.usually([user], [user] * 2, [], None))
 
 
 @scenario

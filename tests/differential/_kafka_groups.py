@@ -11,9 +11,7 @@ MEMBER_ID_REQUIRED = 79
 
 def subscription(topic, user_data=b""):
     name = struct.pack(">h", len(topic)) + topic.encode()
-    return (
-        struct.pack(">hi", 0, 1) + name + struct.pack(">i", len(user_data)) + user_data
-    )
+    return struct.pack(">hi", 0, 1) + name + struct.pack(">i", len(user_data)) + user_data
 
 
 class Group:
@@ -52,9 +50,7 @@ class Group:
         run = self.run
         keys = run.some(self.name, self.name + "-other", "")
         kind = run.usually(run.pick(0, 1), 9)
-        run.call(
-            "FindCoordinator", Key=self.group(), KeyType=kind, CoordinatorKeys=keys
-        )
+        run.call("FindCoordinator", Key=self.group(), KeyType=kind, CoordinatorKeys=keys)
 
     def commit(self):
         run, request = self.run, self.identity()
@@ -185,9 +181,7 @@ class ClassicGroup(Group):
             until(has_joined, "the second member")
         # A description would show the new member's id before its own response does.
         run.pick(self.heartbeat, self.sync, self.commit, self.list)()
-        rejoin = run.send(
-            "JoinGroup", self.version("JoinGroup", 5), **self.join_request()
-        )
+        rejoin = run.send("JoinGroup", self.version("JoinGroup", 5), **self.join_request())
         second = receive()
         self.epoch = rejoin()["GenerationId"]
         run.pick(self.heartbeat, self.sync, self.commit, self.describe)()

@@ -114,9 +114,7 @@ FEATURES = [
     Intended(
         "These APIs have gained a version since Kafka 4.1, which Kontiki implements",
         "ApiKeys.MaxVersion",
-        lambda d: (
-            d.field("ApiKey") in (8, 9, 18, 28, 35, 42) and d.kafka == d.kontiki + 1
-        ),
+        lambda d: d.field("ApiKey") in (8, 9, 18, 28, 35, 42) and d.kafka == d.kontiki + 1,
     ),
     Intended(
         "Only the version of transactions is negotiated",
@@ -147,8 +145,7 @@ FEATURES = [
         "Topics inherit no broker configs, so a config is its only synonym",
         "Synonyms|Synonyms.Source",
         lambda d: (
-            d.field("ConfigSource") != 1
-            or any(it["Source"] == 3 for it in d.field("Synonyms"))
+            d.field("ConfigSource") != 1 or any(it["Source"] == 3 for it in d.field("Synonyms"))
         ),
     ),
     Intended(
@@ -187,9 +184,7 @@ ACCEPTED = [
     Intended(
         "A timeout of 0 or less means the default. Kafka times out at once",
         r"(CreateTopics|DeleteTopics|CreatePartitions)\.\w+\.ErrorCode",
-        lambda d: (
-            d.kafka == 7 and d.request.get("TimeoutMs", d.request.get("timeoutMs")) <= 0
-        ),
+        lambda d: d.kafka == 7 and d.request.get("TimeoutMs", d.request.get("timeoutMs")) <= 0,
         diverges=True,
     ),
     Intended(
@@ -243,10 +238,7 @@ ACCEPTED = [
     Intended(
         "SyncGroup may omit the protocol",
         "SyncGroup.ErrorCode",
-        lambda d: (
-            d.kafka == 23
-            and None in (d.request["ProtocolType"], d.request["ProtocolName"])
-        ),
+        lambda d: d.kafka == 23 and None in (d.request["ProtocolType"], d.request["ProtocolName"]),
         diverges=True,
     ),
     Intended(
@@ -268,9 +260,7 @@ ACCEPTED = [
     Intended(
         "An open transaction accepts offsets without AddOffsetsToTxn",
         "TxnOffsetCommit.Topics.Partitions.ErrorCode",
-        lambda d: (
-            d.kafka in (48, 120) and d.version < 5 and d.kontiki in (0, 12, 22, 25)
-        ),
+        lambda d: d.kafka in (48, 120) and d.version < 5 and d.kontiki in (0, 12, 22, 25),
         diverges=True,
     ),
 ]
@@ -313,16 +303,12 @@ REFUSED = [
     Intended(
         "If the committer is refused, that is the error of every partition",
         "(Txn)?OffsetCommit.Topics.Partitions.ErrorCode",
-        lambda d: (
-            d.kafka == 3 and d.kontiki in (22, 25, 27, 42, 47, 48, 49, 82, 113, 120)
-        ),
+        lambda d: d.kafka == 3 and d.kontiki in (22, 25, 27, 42, 47, 48, 49, 82, 113, 120),
     ),
     Intended(
         "An empty transactional id is refused one request earlier",
         "FindCoordinator.*ErrorCode",
-        lambda d: (
-            (d.kafka, d.kontiki, d.request.get("KeyType")) in ((0, 42, 1), (0, 53, 1))
-        ),
+        lambda d: (d.kafka, d.kontiki, d.request.get("KeyType")) in ((0, 42, 1), (0, 53, 1)),
     ),
     Intended(
         "A batch's producer is checked before its timestamps",
@@ -362,10 +348,7 @@ REFUSED = [
     Intended(
         "A request for another quorum is refused as a whole, and still lists the nodes",
         "DescribeQuorum.(ErrorCode|Nodes)",
-        lambda d: (
-            not d.request["Topics"]
-            or d.field("Topics")[0]["Partitions"][0]["ErrorCode"]
-        ),
+        lambda d: not d.request["Topics"] or d.field("Topics")[0]["Partitions"][0]["ErrorCode"],
     ),
     Intended(
         "Kafka invents an id for a topic that it only validates",
@@ -391,9 +374,7 @@ REFUSED = [
         "A session may be as short as 1 s, for which Kafka needs a setting",
         "JoinGroup.ErrorCode",
         lambda d: (
-            d.kafka == 26
-            and d.request["Protocols"]
-            and d.request["SessionTimeoutMs"] == 3_000
+            d.kafka == 26 and d.request["Protocols"] and d.request["SessionTimeoutMs"] == 3_000
         ),
         diverges=True,
     ),
@@ -404,9 +385,7 @@ DESIGN = [
     Intended(
         "One replica cannot meet min.insync.replicas=3. Kafka silently uses 1",
         r"(CreateTopics|AlterConfigs|IncrementalAlterConfigs)\.\w+\.ErrorCode",
-        lambda d: (
-            d.kontiki == 40 and "min.insync.replicas=3" in d.field("ErrorMessage", 1)
-        ),
+        lambda d: d.kontiki == 40 and "min.insync.replicas=3" in d.field("ErrorMessage", 1),
         diverges=True,
     ),
     Intended(
@@ -418,10 +397,7 @@ DESIGN = [
     Intended(
         "Each transactional write needs the right id, which authorizes it",
         "(PartitionResponses|TxnOffsetCommit.Topics.Partitions).ErrorCode",
-        lambda d: (
-            d.kontiki in (42, 49, 53)
-            and not d.request["TransactionalId"].endswith("-id")
-        ),
+        lambda d: d.kontiki in (42, 49, 53) and not d.request["TransactionalId"].endswith("-id"),
         diverges=True,
     ),
     Intended(
@@ -453,9 +429,7 @@ DESIGN = [
     Intended(
         "Logs never diverge, so an offset beyond the end is out of range",
         "Fetch.Responses.Partitions.ErrorCode",
-        lambda d: (
-            d.kontiki == 1 and (d.field("DivergingEpoch") or {}).get("Epoch") == 0
-        ),
+        lambda d: d.kontiki == 1 and (d.field("DivergingEpoch") or {}).get("Epoch") == 0,
     ),
     Intended(
         "Logs never diverge, so unset and foreign epochs end where the log ends",
@@ -478,9 +452,7 @@ DESIGN = [
         lambda d: (
             d.field("CommittedOffset") == -1
             or (topic := only_kafka(d))
-            and all(
-                it["CommittedOffset"] == -1 for it in topic.get("Partitions", [topic])
-            )
+            and all(it["CommittedOffset"] == -1 for it in topic.get("Partitions", [topic]))
         ),
     ),
     Intended(

@@ -59,9 +59,7 @@ def produce_plain(run, _producer):
     # With acks=-1, Kafka can report a timeout of 0 as expired after it has appended.
     timeout = run.pick(30_000, 0, -1) if acks != -1 else 30_000
     name = run.usually(None, "")
-    produce(
-        run, run.topic_name(), data, Acks=acks, TimeoutMs=timeout, TransactionalId=name
-    )
+    produce(run, run.topic_name(), data, Acks=acks, TimeoutMs=timeout, TransactionalId=name)
 
 
 def produce_idempotent(run, producer):
@@ -186,9 +184,7 @@ class Producer:
     def adopt(self, response):
         """Takes the identity in a response, and waits until a transaction has ended."""
         if response["ErrorCode"] == 0 and "ProducerId" in response:
-            self.identities.append(
-                {it: response[it] for it in ("ProducerId", "ProducerEpoch")}
-            )
+            self.identities.append({it: response[it] for it in ("ProducerId", "ProducerEpoch")})
         until(lambda: "Prepare" not in self.state(0) + self.state(1), "the markers")
 
     def state(self, server=0):
@@ -201,9 +197,7 @@ class Producer:
         request["TransactionTimeoutMs"] = 600_000
         if self.identities:
             # Kafka lets even a fenced producer abort an open transaction.
-            named = (
-                self.identities[-1] if self.state() == "Ongoing" else self.identity()
-            )
+            named = self.identities[-1] if self.state() == "Ongoing" else self.identity()
             request |= run.pick({}, named, {"ProducerEpoch": 0})
             request["TransactionTimeoutMs"] = run.usually(600_000, 0, -1, 2**31 - 1)
         self.adopt(run.call("InitProducerId", **request))
@@ -253,9 +247,7 @@ class Producer:
 
     def end(self, **request):
         run, version = self.run, self.version("EndTxn", 5)
-        request = request or self.identity() | {
-            "Committed": run.pick(True, True, False)
-        }
+        request = request or self.identity() | {"Committed": run.pick(True, True, False)}
         self.adopt(run.call("EndTxn", version, **request))
 
     def inspect(self):
@@ -264,12 +256,8 @@ class Producer:
         run.call("DescribeTransactions", TransactionalIds=names)
         run.call(
             "ListTransactions",
-            StateFilters=run.pick(
-                [], run.some("Ongoing", "Empty", "CompleteAbort", "")
-            ),
-            ProducerIdFilters=run.usually(
-                [], [self.identities[-1]["ProducerId"]], [-1]
-            ),
+            StateFilters=run.pick([], run.some("Ongoing", "Empty", "CompleteAbort", "")),
+            ProducerIdFilters=run.usually([], [self.identities[-1]["ProducerId"]], [-1]),
             DurationFilter=run.usually(-1, DAY_MS),
             TransactionalIdPattern=run.usually(self.name[:-1] + ".", None, "", "("),
         )

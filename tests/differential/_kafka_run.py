@@ -152,9 +152,7 @@ class Run:
         def receive():
             responses = Pair(*(it.receive() for it in self.client(client)))
             # Kafka aborts an open transaction first, and makes the client retry.
-            while (
-                api == "InitProducerId" and responses.kafka["ErrorCode"] == CONCURRENT
-            ):
+            while api == "InitProducerId" and responses.kafka["ErrorCode"] == CONCURRENT:
                 retry = self.client(client).kafka.call(api, version, **side(request, 0))
                 responses = responses._replace(kafka=retry)
             if api in CONTROLLER_WRITES:
@@ -213,10 +211,7 @@ class Run:
     def fail(self, differences, responses):
         first = differences[0]
         raise Failed(
-            *(
-                f"{d.path}: Kafka {d.kafka!r}, Kontiki {d.kontiki!r}"
-                for d in differences
-            ),
+            *(f"{d.path}: Kafka {d.kafka!r}, Kontiki {d.kontiki!r}" for d in differences),
             f"request: v{first.version} {first.request}",
             f"Kafka:   {responses.kafka}",
             f"Kontiki: {responses.kontiki}",
@@ -234,10 +229,7 @@ class Run:
         if isinstance(kafka, list) and isinstance(kontiki, list):
             if any(isinstance(it, dict) for it in kafka + kontiki):
                 ours, theirs = self.by_key(kontiki, self.issued), self.by_key(kafka, {})
-                pairs = [
-                    (theirs.get(key, ABSENT), ours.get(key, ABSENT))
-                    for key in theirs | ours
-                ]
+                pairs = [(theirs.get(key, ABSENT), ours.get(key, ABSENT)) for key in theirs | ours]
                 return [self.merge(path, *it, parents, report) for it in pairs]
             kafka, kontiki = sorted(kafka), sorted(kontiki)
         if not self.is_same(path.rpartition(".")[2], kafka, kontiki):
@@ -250,9 +242,7 @@ class Run:
             return kafka == kontiki
         if self.issued.setdefault((ISSUED[name], kontiki), kafka) != kafka:
             return False
-        return (
-            self.issued.setdefault((ISSUED[name], "Kafka", kafka), kontiki) == kontiki
-        )
+        return self.issued.setdefault((ISSUED[name], "Kafka", kafka), kontiki) == kontiki
 
     def by_key(self, items, issued):
         result = {}

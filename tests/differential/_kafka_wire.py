@@ -161,9 +161,7 @@ class Codec:
                 return self.length(len(value), code) + b"".join(items)
             if kind != "bytes":
                 is_text = kind == "string"
-                value = (
-                    value.encode() if is_text else b"".join(map(encode_batch, value))
-                )
+                value = value.encode() if is_text else b"".join(map(encode_batch, value))
             return self.length(len(value), code) + value
         if value is None:
             return b"\xff"
@@ -181,9 +179,7 @@ class Codec:
             return stream.read(16).hex()
         if kind.startswith("[]") or kind in ("string", "bytes", "records"):
             code = "h" if kind == "string" else "i"
-            size = (
-                read_varint(stream) - 1 if self.flexible else read_number(stream, code)
-            )
+            size = read_varint(stream) - 1 if self.flexible else read_number(stream, code)
             if size < 0:
                 return None
             if kind.startswith("[]"):

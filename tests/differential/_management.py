@@ -126,9 +126,7 @@ def definitions(name, host=None, **changes):
         "policies": policy | {"apply-to": "queues", "priority": 0},
     }
     place = {"vhost": host} if host else {}
-    changed = {
-        kind: item | place | changes.get(kind, {}) for kind, item in items.items()
-    }
+    changed = {kind: item | place | changes.get(kind, {}) for kind, item in items.items()}
     return {
         kind: [{name: value for name, value in item.items() if value is not None}]
         for kind, item in changed.items()

@@ -67,9 +67,7 @@ class Client:
 
     def send(self, channel, message, mandatory):
         exchange, key, body, headers, priority = message
-        properties = pika.BasicProperties(
-            headers=headers, priority=priority, delivery_mode=2
-        )
+        properties = pika.BasicProperties(headers=headers, priority=priority, delivery_mode=2)
         key = key if exchange else self.name(key)
         channel.basic_publish(self.name(exchange), key, body, properties, mandatory)
 
@@ -129,10 +127,7 @@ class Client:
 
     def lengths(self, queues):
         declare = self.channel.queue_declare
-        return [
-            declare(self.name(queue), passive=True).method.message_count
-            for queue in queues
-        ]
+        return [declare(self.name(queue), passive=True).method.message_count for queue in queues]
 
     def drain(self, queue):
         """Returns (number, reason, origin) of all messages, in the queue's order."""

@@ -13,9 +13,7 @@ from typing import NamedTuple
 HOST = "127.0.0.1"
 START_TIMEOUT_S = 120
 # Erlang's distribution stays on loopback, and starts no port mapper that outlives it.
-ERLANG_FLAGS = (
-    "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false +sbwt none"
-)
+ERLANG_FLAGS = "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false +sbwt none"
 # Beyond what one node needs, these settings only remove delays and enable APIs.
 KAFKA_SETTINGS = """
 process.roles=broker,controller

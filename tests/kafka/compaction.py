@@ -78,9 +78,7 @@ def write_with_confluent(topic: str, codec: str) -> None:
 
 
 def write_with_kafka_python(topic: str) -> None:
-    producer = KafkaProducer(
-        bootstrap_servers=sys.argv[1], compression_type="gzip", linger_ms=1000
-    )
+    producer = KafkaProducer(bootstrap_servers=sys.argv[1], compression_type="gzip", linger_ms=1000)
     for batch in batches:
         futures = [producer.send(topic, value=value, key=key) for key, value in batch]
         producer.flush()
@@ -130,9 +128,7 @@ def check_every_offset(topic: str) -> None:
             assert records == remaining, (read.__name__, topic, start, records)
 
 
-codecs = {
-    f"compacted-{codec}": codec for codec in ["none", "gzip", "snappy", "lz4", "zstd"]
-}
+codecs = {f"compacted-{codec}": codec for codec in ["none", "gzip", "snappy", "lz4", "zstd"]}
 python_topic = "compacted-python-gzip"
 topics = [*codecs, python_topic]
 created = admin.create_topics([NewTopic(name, 1, config=SETTINGS) for name in topics])
@@ -150,9 +146,7 @@ for topic in topics:
     check_every_offset(topic)
 
 # The gaps remain readable after compaction is switched off.
-entry = ConfigEntry(
-    "cleanup.policy", "delete", incremental_operation=AlterConfigOpType.SET
-)
+entry = ConfigEntry("cleanup.policy", "delete", incremental_operation=AlterConfigOpType.SET)
 resource = ConfigResource("topic", python_topic, incremental_configs=[entry])
 for future in admin.incremental_alter_configs([resource]).values():
     future.result(TIMEOUT_S)

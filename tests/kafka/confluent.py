@@ -86,9 +86,7 @@ parcels = At("parcels", 2)
 
 
 def offset(spec: str) -> object:
-    return done(admin.list_offsets({parcels: getattr(OffsetSpec, spec)()}))[
-        parcels
-    ].offset
+    return done(admin.list_offsets({parcels: getattr(OffsetSpec, spec)()}))[parcels].offset
 
 
 assert (offset("earliest"), offset("latest")) == (0, 10)
@@ -109,9 +107,7 @@ idempotent = Producer(
 )
 for value in (b"small", b"large " * 2_000_000):
     done(admin.create_topics([NewTopic("drafts", 1)]))
-    idempotent.produce(
-        "drafts", value, on_delivery=lambda error, _: errors.append(error)
-    )
+    idempotent.produce("drafts", value, on_delivery=lambda error, _: errors.append(error))
     assert idempotent.flush(60) == 0
     done(admin.delete_topics(["drafts"]))
 assert errors == [None, None], errors
@@ -121,9 +117,7 @@ at = ConsumerGroupTopicPartitions("porters", [At("parcels", 2, 7)])
 done(admin.alter_consumer_group_offsets([at]))
 listed = admin.list_consumer_groups().result(30)
 assert not listed.errors and "porters" in {group.group_id for group in listed.valid}
-assert (
-    done(admin.describe_consumer_groups(["porters"]))["porters"].state.name == "EMPTY"
-)
+assert done(admin.describe_consumer_groups(["porters"]))["porters"].state.name == "EMPTY"
 wanted = ConsumerGroupTopicPartitions("porters")
 found = done(admin.list_consumer_group_offsets([wanted]))["porters"].topic_partitions
 assert [(one.partition, one.offset) for one in found] == [(2, 7)], found

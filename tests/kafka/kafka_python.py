@@ -22,9 +22,7 @@ def refused(error: type[Exception], call: Any, *arguments: Any, **named: Any) ->
 
 
 def settings(topic: str) -> dict[str, str]:
-    found = admin.describe_configs(
-        [ConfigResource("TOPIC", topic)], config_filter="all"
-    )
+    found = admin.describe_configs([ConfigResource("TOPIC", topic)], config_filter="all")
     return {name: setting["value"] for name, setting in found["topic"][topic].items()}
 
 

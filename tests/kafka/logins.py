@@ -72,17 +72,11 @@ async def send_with_aiokafka(mechanism: str) -> None:
         await producer.send_and_wait("hers", b"aiokafka")
 
 
-def send_with_confluent(
-    mechanism: str, topic: str, password: str = PASSWORD
-) -> str | None:
+def send_with_confluent(mechanism: str, topic: str, password: str = PASSWORD) -> str | None:
     """Returns the name of the first error, or None."""
     told: list[confluent_kafka.KafkaError | None] = []
-    producer = confluent_kafka.Producer(
-        properties(mechanism, password), error_cb=told.append
-    )
-    producer.produce(
-        topic, b"confluent", on_delivery=lambda error, _: told.append(error)
-    )
+    producer = confluent_kafka.Producer(properties(mechanism, password), error_cb=told.append)
+    producer.produce(topic, b"confluent", on_delivery=lambda error, _: told.append(error))
     while not told:
         producer.poll(0.1)
     return told[0].name() if told[0] else None

@@ -11,9 +11,7 @@ SERVERS = sys.argv[1]
 
 
 def run(*command: str, text: str = "") -> str:
-    done = subprocess.run(
-        command, input=text, capture_output=True, text=True, timeout=60
-    )
+    done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -42,9 +40,7 @@ written = [
     (b"b", b"other", [("region", b"us")]),
     (b"c", None, [("region", b"eu")]),
 ]
-for sent in [
-    producer.send("mixed", value, key, headers) for key, value, headers in written
-]:
+for sent in [producer.send("mixed", value, key, headers) for key, value, headers in written]:
     sent.get(30)
 producer.close()
 

@@ -60,9 +60,7 @@ def result(futures: dict[Any, Any]) -> Any:
 def send(topic: str, mechanism: str = "SCRAM-SHA-512") -> str | None:
     """Produces as ann. Returns the name of the first error, or None."""
     told: list[confluent_kafka.KafkaError | None] = []
-    producer = confluent_kafka.Producer(
-        properties("ann", mechanism), error_cb=told.append
-    )
+    producer = confluent_kafka.Producer(properties("ann", mechanism), error_cb=told.append)
     # The topics are compacted, so a record needs a key.
     producer.produce(topic, b"a", b"k", on_delivery=lambda error, _: told.append(error))
     while not told:

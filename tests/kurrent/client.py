@@ -212,17 +212,13 @@ def check_appends_over_http() -> None:
         "ES-EventType": "Paid",
         "ES-ExpectedVersion": "-1",
     }
-    request = urllib.request.Request(
-        f"http://{NODES[0]}/streams/{stream}", data, headers
-    )
+    request = urllib.request.Request(f"http://{NODES[0]}/streams/{stream}", data, headers)
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with opener.open(request, timeout=TIMEOUT_S) as response:
         assert response.status == 201
     with raises(urllib.error.HTTPError, "400: Wrong expected EventNumber"):
         opener.open(request, timeout=TIMEOUT_S)
-    assert [(each.type, each.data) for each in client.get_stream(stream)] == [
-        ("Paid", data)
-    ]
+    assert [(each.type, each.data) for each in client.get_stream(stream)] == [("Paid", data)]
 
 
 def check_appends_to_several_streams() -> None:
@@ -231,9 +227,7 @@ def check_appends_to_several_streams() -> None:
         [NewEvents(one, [event()], NO_STREAM), NewEvents(two, [event()], ANY)]
     )
     with raises(exceptions.WrongCurrentVersionError):
-        client.multi_append_to_stream(
-            [NewEvents(one, [event()], 0), NewEvents(two, [event()], 5)]
-        )
+        client.multi_append_to_stream([NewEvents(one, [event()], 0), NewEvents(two, [event()], 5)])
     record = NewRecord(one, "Paid", b"{}", metadata=b'{"user": "ann"}')
     with raises(exceptions.ConsistencyChecksFailedError):
         client.append_records(record, StreamStateCheck(two, NO_STREAM))

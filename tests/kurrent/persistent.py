@@ -109,9 +109,7 @@ def check_every_node_describes_the_consumers_of_all_nodes(stream: str) -> None:
     client.create_subscription_to_stream(GROUP, stream, message_timeout=LONG_S)
 
     def counts(info: SubscriptionInfo) -> list[tuple[int, int]]:
-        return sorted(
-            (it.total_items, it.in_flight_messages) for it in info.connections
-        )
+        return sorted((it.total_items, it.in_flight_messages) for it in info.connections)
 
     with consume(stream, 2) as first:
         with consume(stream, 3, other) as second:
@@ -138,9 +136,7 @@ def check_round_robin_alternates(stream: str) -> None:
 
 
 def check_parking_and_replay(stream: str) -> None:
-    client.create_subscription_to_stream(
-        GROUP, stream, max_retry_count=1, message_timeout=LONG_S
-    )
+    client.create_subscription_to_stream(GROUP, stream, max_retry_count=1, message_timeout=LONG_S)
     parked, failing, skipped = append(stream, 3)
     with consume(stream, 1) as consumer:
         assert next(consumer).id == parked
@@ -188,9 +184,7 @@ def check_deleted_events_are_skipped(stream: str) -> None:
 
 
 def check_redelivery_after_a_disconnect(stream: str) -> None:
-    client.create_subscription_to_stream(
-        GROUP, stream, max_retry_count=0, message_timeout=LONG_S
-    )
+    client.create_subscription_to_stream(GROUP, stream, max_retry_count=0, message_timeout=LONG_S)
     events = append(stream, 3)
     with consume(stream) as consumer:
         consumer.ack(take(consumer, 3)[0])
@@ -268,9 +262,7 @@ def check_updates_lose_no_events(stream: str) -> None:
 
 
 def check_a_future_start_and_links(stream: str) -> None:
-    client.create_subscription_to_stream(
-        GROUP, stream, stream_position=2, resolve_links=True
-    )
+    client.create_subscription_to_stream(GROUP, stream, stream_position=2, resolve_links=True)
     append(stream, 2)
     (target,) = append(f"{stream}-target", 1)
     link = NewEvent(type="$>", data=f"0@{stream}-target".encode())
@@ -282,9 +274,7 @@ def check_a_future_start_and_links(stream: str) -> None:
 
 def check_a_category(category: str) -> None:
     stream, events = f"$ce-{category}", append(f"{category}-1", 2)
-    client.create_subscription_to_stream(
-        GROUP, stream, resolve_links=True, message_timeout=LONG_S
-    )
+    client.create_subscription_to_stream(GROUP, stream, resolve_links=True, message_timeout=LONG_S)
     events += append(f"{category}-2", 1)
     with consume(stream, 1) as consumer:
         assert acknowledge(consumer, 3) == events

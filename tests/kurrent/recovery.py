@@ -96,9 +96,7 @@ def append(client: KurrentDBClient, numbers: range) -> None:
     for number in numbers:
         for stream in f"order-{number}", f"user-{number}":
             event = NewEvent(type="Created", data=b"{}")
-            client.append_to_stream(
-                stream, current_version=StreamState.NO_STREAM, events=[event]
-            )
+            client.append_to_stream(stream, current_version=StreamState.NO_STREAM, events=[event])
 
 
 def numbers(events: Iterable[RecordedEvent]) -> list[int]:
@@ -136,9 +134,7 @@ def check_continues(client: KurrentDBClient, before: list[RecordedEvent]) -> Non
     ) as subscription:
         append(client, range(count, count + 2))
         assert numbers(islice(subscription, count - 1)) == list(range(3, count + 2))
-    rest = client.get_stream(
-        CATEGORY, stream_position=checkpoint + 1, resolve_links=True
-    )
+    rest = client.get_stream(CATEGORY, stream_position=checkpoint + 1, resolve_links=True)
     assert numbers(rest) == list(range(3, count + 2))
     consume(client, range(3, count + 2))
 

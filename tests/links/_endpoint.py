@@ -54,9 +54,7 @@ class Endpoint:
                 endpoint.webhook.verify(body, headers, json_parse=False)
                 endpoint.requests.append((self.path, headers, body))
                 result = endpoint.respond(self.path[1:], headers, body)
-                status, output, headers = (
-                    (result, b"", {}) if isinstance(result, int) else result
-                )
+                status, output, headers = (result, b"", {}) if isinstance(result, int) else result
                 headers = {"content-length": len(output)} | headers
                 self.send_response(status)
                 for name, value in headers.items():

@@ -69,9 +69,7 @@ class Kafka(ExitStack):
                 ("scram-sha-256", scram),
                 ("scram-sha-512", scram),
             ):
-                settings[f"listener.name.sasl_ssl.{name}.sasl.jaas.config"] = (
-                    f"{LOGIN}.{module}"
-                )
+                settings[f"listener.name.sasl_ssl.{name}.sasl.jaas.config"] = f"{LOGIN}.{module}"
         return settings
 
     def command(self, *words):
@@ -91,9 +89,7 @@ class Kafka(ExitStack):
             on_failure.callback(self.close)
             for node in self.nodes:
                 file = self.folder / f"{node}.properties"
-                file.write_text(
-                    "".join(f"{k}={v}\n" for k, v in self.settings(node).items())
-                )
+                file.write_text("".join(f"{k}={v}\n" for k, v in self.settings(node).items()))
                 words = "format", "-t", "links-test-00000000000", "-c", file, *users
                 run(*self.command("kafka.tools.StorageTool", *words))
             self.start(*self.nodes)
@@ -107,9 +103,7 @@ class Kafka(ExitStack):
             self.programs[node] = self.enter_context(background(log, *command))
             self.callback(self.programs[node].process.kill)
         for node in nodes:
-            self.programs[node].until(
-                "its port", lambda it=node: listens(self.port(it))
-            )
+            self.programs[node].until("its port", lambda it=node: listens(self.port(it)))
 
     def kill(self, node):
         self.programs[node].process.kill()
@@ -127,17 +121,11 @@ class Clients:
         return [it.result(TIMEOUT_S) for it in futures.values()]
 
     def create(self, topic, partitions=1, configs=None):
-        self.wait(
-            self.admin.create_topics(
-                [NewTopic(topic, partitions, config=configs or {})]
-            )
-        )
+        self.wait(self.admin.create_topics([NewTopic(topic, partitions, config=configs or {})]))
 
     def producer(self, **settings):
         settings = {name.replace("_", "."): value for name, value in settings.items()}
-        producer = kafka.Producer(
-            self.settings | {"enable.idempotence": True} | settings
-        )
+        producer = kafka.Producer(self.settings | {"enable.idempotence": True} | settings)
         if "transactional.id" in settings:
             producer.init_transactions(TIMEOUT_S)
         return producer
@@ -150,9 +138,7 @@ class Clients:
     def write(self, topic, values, key=None, **settings):
         producer, errors = self.producer(**settings), []
         for value in values:
-            producer.produce(
-                topic, value, key, on_delivery=lambda error, _: errors.append(error)
-            )
+            producer.produce(topic, value, key, on_delivery=lambda error, _: errors.append(error))
         assert not producer.flush(TIMEOUT_S) and not any(errors), errors[:1]
 
     def partitions(self, topic):
@@ -170,28 +156,21 @@ class Clients:
 
     def bounds(self, topic, partition=0):
         with self.consumer("bounds") as consumer:
-            return consumer.get_watermark_offsets(
-                kafka.TopicPartition(topic, partition), TIMEOUT_S
-            )
+            return consumer.get_watermark_offsets(kafka.TopicPartition(topic, partition), TIMEOUT_S)
 
     def read(self, topic):
         """Returns everything that a consumer learns about the committed records."""
         records, unread = [], set(self.partitions(topic))
         with self.consumer("audit", **{"enable.partition.eof": True}) as consumer:
             consumer.assign(
-                [
-                    kafka.TopicPartition(topic, it, kafka.OFFSET_BEGINNING)
-                    for it in unread
-                ]
+                [kafka.TopicPartition(topic, it, kafka.OFFSET_BEGINNING) for it in unread]
             )
             while unread:
                 it = consumer.poll(TIMEOUT_S)
                 assert it is not None, f"cannot read partitions {unread} of {topic}"
                 if not it.error():
                     position = it.partition(), it.offset()
-                    records.append(
-                        (*position, it.key(), it.value(), it.headers(), it.timestamp())
-                    )
+                    records.append((*position, it.key(), it.value(), it.headers(), it.timestamp()))
                 elif it.error().code() == kafka.KafkaError._PARTITION_EOF:
                     unread.discard(it.partition())
                 else:
@@ -203,8 +182,6 @@ def rest(address, path, body=None, method=None):
     """Calls a schema registry."""
     data = None if body is None else json.dumps(body).encode()
     headers = {"content-type": "application/json"}
-    request = urllib.request.Request(
-        f"http://{address}{path}", data, headers, method=method
-    )
+    request = urllib.request.Request(f"http://{address}{path}", data, headers, method=method)
     with urllib.request.urlopen(request) as response:
         return json.load(response)

@@ -21,9 +21,7 @@ def put(port, path, body):
         "authorization": "Basic Z3Vlc3Q6Z3Vlc3Q=",
     }
     url, data = f"http://{HOST}:{port}/api/{path}", json.dumps(body).encode()
-    urllib.request.urlopen(
-        urllib.request.Request(url, data, headers, method="PUT")
-    ).close()
+    urllib.request.urlopen(urllib.request.Request(url, data, headers, method="PUT")).close()
 
 
 def connect(port):
@@ -45,9 +43,7 @@ def fill_rabbitmq(server):
             channel.basic_publish("", "orders", f"order {n}", properties)
         until(
             "the messages",
-            lambda: (
-                channel.queue_declare("orders", True).method.message_count == MESSAGES
-            ),
+            lambda: channel.queue_declare("orders", True).method.message_count == MESSAGES,
         )
     shovel = {
         "src-uri": "amqp://",
@@ -83,29 +79,21 @@ def check_rabbitmq(folder):
             guide.run("ack-mode")
             with connect(cluster.port("amqp", survivor)) as connection:
                 channel = connection.channel()
-                while not (
-                    count := channel.queue_declare("orders", True).method.message_count
-                ):
+                while not (count := channel.queue_declare("orders", True).method.message_count):
                     pass
             cluster.kill(leader)
             assert count < MESSAGES, "the shovel ended before the kill"
             url = f"{env['RABBITMQ']}/api/queues/%2F/orders?columns=messages"
-            until(
-                "an empty queue", lambda: run("curl", "-fsS", url) == '{"messages":0}'
-            )
+            until("an empty queue", lambda: run("curl", "-fsS", url) == '{"messages":0}')
             equal(json.loads(guide.run("columns=messages")), {"messages": 0})
 
         found = []
         with connect(cluster.port("amqp", survivor)) as connection:
             channel = connection.channel()
-            for method, it, body in channel.consume(
-                "orders", True, inactivity_timeout=5
-            ):
+            for method, it, body in channel.consume("orders", True, inactivity_timeout=5):
                 if not method:
                     break
-                found.append(
-                    (it.message_id, it.headers["n"], it.content_type, body.decode())
-                )
+                found.append((it.message_id, it.headers["n"], it.content_type, body.decode()))
         expected = [(str(n), n, "text/plain", f"order {n}") for n in range(MESSAGES)]
         same_items("messages", sorted(set(found), key=lambda it: it[1]), expected)
         print(f"  {MESSAGES} messages; {len(found) - MESSAGES} arrived twice")
@@ -131,15 +119,10 @@ def check_sqs_and_kurrentdb(folder):
         for name in "plain", "ordered.fifo":
             settings = {"FifoQueue": "true"} if name.endswith(".fifo") else {}
             source, target = (
-                it.create_queue(QueueName=name, Attributes=settings)["QueueUrl"]
-                for it in clients
+                it.create_queue(QueueName=name, Attributes=settings)["QueueUrl"] for it in clients
             )
             for n in map(str, range(5)):
-                fifo = (
-                    {"MessageGroupId": "g", "MessageDeduplicationId": n}
-                    if settings
-                    else {}
-                )
+                fifo = {"MessageGroupId": "g", "MessageDeduplicationId": n} if settings else {}
                 clients[0].send_message(
                     QueueUrl=source, MessageBody=n, MessageAttributes=attributes, **fifo
                 )

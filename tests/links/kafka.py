@@ -80,9 +80,7 @@ def registry_contents(address):
         contents.append(rest(address, path))
         for version in rest(address, f"{path}?deleted=true"):
             it = rest(address, f"{path}/{version}?deleted=true")
-            contents.append(
-                [it.get(name) for name in ("subject", "id", "schema", "references")]
-            )
+            contents.append([it.get(name) for name in ("subject", "id", "schema", "references")])
     return contents
 
 
@@ -98,15 +96,11 @@ def fill_topics(old):
         for n in range(300):
             headers = [("codec", codec), ("null", None), ("codec", b"\xff")]
             value = None if n == 7 else f"{codec} {n} " * 20
-            producer.produce(
-                "codecs", value, f"k{n}" if n % 5 else None, headers=headers
-            )
+            producer.produce("codecs", value, f"k{n}" if n % 5 else None, headers=headers)
         producer.flush()
 
     old.create("aborts")
-    first, second = (
-        old.producer(transactional_id=it, compression_type="lz4") for it in "ab"
-    )
+    first, second = (old.producer(transactional_id=it, compression_type="lz4") for it in "ab")
     for n in range(6):
         first.begin_transaction()
         first.produce("aborts", f"outer {n}")
@@ -148,15 +142,11 @@ def check_guide(folder):
         Cluster(folder / "cluster") as cluster,
     ):
         [certificate] = issuer.authority.parent.glob("node*.crt")
-        with Kafka(
-            folder / "kafka", tls=(certificate.with_suffix(".key"), certificate)
-        ) as source:
+        with Kafka(folder / "kafka", tls=(certificate.with_suffix(".key"), certificate)) as source:
             shutil.copy(issuer.authority, folder / "kafka-ca.pem")
             addresses = {"kafka.example.com:9093": source.secure_address}
             addresses["registry.example.com:8081"] = registry.address("registry")
-            with Guide(
-                "migrate/kafka.md", folder, cluster.variables(), addresses
-            ) as guide:
+            with Guide("migrate/kafka.md", folder, cluster.variables(), addresses) as guide:
                 try_logins(folder, guide.block("[kafka.old.source]"), cluster)
                 follow_guide(guide, source, registry.address("registry"), cluster)
 
@@ -188,18 +178,14 @@ def follow_guide(guide, source, registry, cluster):
     with guide.start("link run links.toml\n", "link") as link:
         until(
             "the copy",
-            lambda: (
-                "running 0 " in " ".join((guide.succeeds("link status") or "").split())
-            ),
+            lambda: "running 0 " in " ".join((guide.succeeds("link status") or "").split()),
         )
         assert_same(old, new, *topics)
         old.wait(old.admin.create_partitions([NewPartitions("codecs", 4)]))
         old.create("late")
         old.write("late", ["1"])
         old.wait(old.admin.delete_records([kafka.TopicPartition("trimmed", 0, 50)]))
-        entry = ConfigEntry(
-            "retention.ms", "-1", incremental_operation=AlterConfigOpType.SET
-        )
+        entry = ConfigEntry("retention.ms", "-1", incremental_operation=AlterConfigOpType.SET)
         old.wait(
             old.admin.incremental_alter_configs(
                 [ConfigResource("topic", "trimmed", incremental_configs=[entry])]
@@ -216,9 +202,7 @@ def follow_guide(guide, source, registry, cluster):
     equal(registry_contents(cluster.address("registry")), registry_contents(registry))
     rest(cluster.address("registry"), "/subjects/new/versions", avro("New", "int"))
     for topic, expected in ("codecs", "123456789"), ("trimmed", "-1"):
-        [configs] = new.wait(
-            new.admin.describe_configs([ConfigResource("topic", topic)])
-        )
+        [configs] = new.wait(new.admin.describe_configs([ConfigResource("topic", topic)]))
         equal(configs["retention.ms"].value, expected)
     with new.consumer("billing") as consumer:
         consumer.subscribe(["trimmed"])
@@ -351,9 +335,7 @@ def check_promotion(folder):
                 link.refuses("group slow has members", "promote", "--timeout=3")
             link.refuses("that group slow has not consumed", "promote")
             with repeating(lambda: old.write("orders", ["more"]), 0.1):
-                link.refuses(
-                    "nothing was promoted", "promote", "--timeout=3", "--allow-expiry"
-                )
+                link.refuses("nothing was promoted", "promote", "--timeout=3", "--allow-expiry")
             old.wait(old.admin.delete_consumer_groups(["ahead"]))
             for group, source_offset in ("ahead", "none"), ("local", 1):
                 reason = f"in Kontiki, but {source_offset} in the source"
@@ -383,14 +365,10 @@ def check_waves(folder):
             until("the next record", lambda: new.bounds("second") == (0, 2))
         old.write("second", ["3"])
         old.commit("billing", "second", 2)
-        assert "Promoted 2" in Link(folder, file_for(source), cluster).command(
-            "promote"
-        )
+        assert "Promoted 2" in Link(folder, file_for(source), cluster).command("promote")
         assert_same(old, new, "first", "second")
         equal(new.committed("billing", "second"), 2)
-        [configs] = new.wait(
-            new.admin.describe_configs([ConfigResource("topic", "first")])
-        )
+        [configs] = new.wait(new.admin.describe_configs([ConfigResource("topic", "first")]))
         equal(configs["retention.ms"].value, str(720 * 3_600_000))
 
 
@@ -408,14 +386,10 @@ def check_changed_source(folder):
             old.create(topic, 1, configs.get(topic))
             old.write(topic, ["1"], "first")
         new.create("taken")
-        rest(
-            registry.address("registry"), "/subjects/theirs/versions", avro("A", "int")
-        )
+        rest(registry.address("registry"), "/subjects/theirs/versions", avro("A", "int"))
         rest(cluster.address("registry"), "/subjects/ours/versions", avro("B", "int"))
         url = f"http://{registry.address('registry')}"
-        with Link(
-            folder, file_for(source, f'registry.url = "{url}"'), cluster
-        ).run() as link:
+        with Link(folder, file_for(source, f'registry.url = "{url}"'), cluster).run() as link:
             link.await_problem("version 1 of subject theirs")
             link.await_problem("Kontiki has another topic")
             link.refuses("another schema with the id 1", "run", "--dry-run")
@@ -442,9 +416,7 @@ def check_changed_source(folder):
             old.create("recreated")
             old.write("recreated", ["a", "b"])
             old.write("overtaken", ["2", "3", "4"])
-            old.wait(
-                old.admin.delete_records([kafka.TopicPartition("overtaken", 0, 3)])
-            )
+            old.wait(old.admin.delete_records([kafka.TopicPartition("overtaken", 0, 3)]))
             old.write("compacted", [None], "first")
 
             def has_lost_tombstone():

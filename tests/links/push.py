@@ -61,9 +61,7 @@ def check_guide(folder):
             guide.start("link run", "link") as link,
         ):
             assert "running" in guide.run("queue send dispatches")
-            receiver.until(
-                "the webhook", lambda: "'order': 17" in receiver.log.read_text()
-            )
+            receiver.until("the webhook", lambda: "'order': 17" in receiver.log.read_text())
             send(cluster, "dispatches", ["not JSON"])
             until("a dead letter", lambda: count(cluster, "dispatches.dead"))
             link.process.terminate()
@@ -160,9 +158,7 @@ def check_events(folder):
         Endpoint(folder, lambda *_: 204) as endpoint,
     ):
         for n in range(3):
-            cluster.command(
-                "event", "append", "order-1", "--type=Placed", data=f'{{"n":{n}}}'
-            )
+            cluster.command("event", "append", "order-1", "--type=Placed", data=f'{{"n":{n}}}')
         text = endpoint.table("events", topic='"_events"', **{"from": '"earliest"'})
         with Link(folder, text, cluster).run():
             until("events", lambda: len(endpoint.requests) >= 3)
@@ -194,9 +190,7 @@ def check_responses(folder):
         send(cluster, "in", [*rejected, *failed, "200", "fits"])
         with Link(folder, text, cluster).run() as link:
             until("an empty queue", lambda: count(cluster, "in") == 0)
-            counts = [
-                link.metric(f"{it}_total") for it in ("delivered", "rejected", "failed")
-            ]
+            counts = [link.metric(f"{it}_total") for it in ("delivered", "rejected", "failed")]
             equal(counts, [2, 3, 8])
         expected = Counter([*rejected, *failed, *failed, "200", "fits"])
         equal(Counter(it.decode() for it in endpoint.bodies("token-in-url")), expected)
@@ -278,9 +272,7 @@ def check_poison(folder):
         create_queue(cluster, "missing", "attempts_max=2")
         send(cluster, "errors", [f"error-{n}" for n in range(7)])
         send(cluster, "missing", ["missing"])
-        text = "".join(
-            endpoint.table(it, queue=f'"{it}"') for it in ("errors", "missing")
-        )
+        text = "".join(endpoint.table(it, queue=f'"{it}"') for it in ("errors", "missing"))
         with Link(folder, text, cluster).run() as link:
             for name in "errors", "missing":
                 link.await_problem("paused", name)
@@ -305,9 +297,7 @@ def check_refused_run(folder):
         send(cluster, "in", ["gone"] * 300 + ["good"] * 50)
         text = endpoint.table("a", queue='"in"', concurrency=128)
         with Link(folder, text, cluster).run():
-            until(
-                "the good messages", lambda: endpoint.bodies("a").count(b"good") >= 50
-            )
+            until("the good messages", lambda: endpoint.bodies("a").count(b"good") >= 50)
 
 
 def check_invalid_outputs(folder):

@@ -17,9 +17,7 @@ from _links import Cluster, Guide, Link, repeating, same_items, until
 def file_for(folder, primary, standby, *lines):
     run(KONTIKI, "key", "generate", folder / "key")
     own = ["[standby.north]", 'store = "store"', 'key_file = "key"', *lines]
-    return "\n".join(
-        [*own, f"primary = {primary.table()}", f"cluster = {standby.table()}", ""]
-    )
+    return "\n".join([*own, f"primary = {primary.table()}", f"cluster = {standby.table()}", ""])
 
 
 def await_backup(link):
@@ -67,9 +65,7 @@ def check_guide(folder):
                 tls = ssl.create_default_context(cafile=north.authority)
                 url = f"https://{north.address('http')}/metrics"
                 with urllib.request.urlopen(url, context=tls) as response:
-                    assert (
-                        "\nkontiki_standby_behind_seconds " in response.read().decode()
-                    )
+                    assert "\nkontiki_standby_behind_seconds " in response.read().decode()
                 north.command("cluster", "health")
                 equal(north.json("topic list"), [])
                 link.refuses("the primary responds", "promote", "--primary-stopped")
@@ -92,9 +88,7 @@ def check_guide(folder):
         north.command("produce", "orders", data="second\n")
         for file in (folder / "standby-backups").rglob("*"):
             assert file.is_dir() or secrets[0].encode() not in file.read_bytes(), file
-        assert "read_backup_secrets" in "".join(
-            it.read_text() for it in south.data.glob("*.log")
-        )
+        assert "read_backup_secrets" in "".join(it.read_text() for it in south.data.glob("*.log"))
         for log in north.data.glob("*.log"):
             noise = [it for it in log.read_text().splitlines() if '"INFO"' not in it]
             print("".join(f"  standby: {it[:250]}\n" for it in noise[:5]), end="")
@@ -119,9 +113,7 @@ def check_kills(folder):
             producer.begin_transaction()
             for topic in "left", "right":
                 producer.produce(topic, b"x" * 20_000, str(number))
-            producer.send_offsets_to_transaction(
-                [kafka.TopicPartition("left", 0, number)], group
-            )
+            producer.send_offsets_to_transaction([kafka.TopicPartition("left", 0, number)], group)
             producer.commit_transaction()
             committed.append(number)
 
@@ -155,9 +147,7 @@ def check_kills(folder):
             south.stack.close()
             # Both links are still running.
             link.command("promote", "--primary-stopped")
-        left, right = (
-            sorted(int(it[2]) for it in new.read(topic)) for topic in ("left", "right")
-        )
+        left, right = (sorted(int(it[2]) for it in new.read(topic)) for topic in ("left", "right"))
         same_items("left", left, committed[: max(safe, len(left))])
         same_items("right", right, left)
         equal(new.committed("count", "left"), left[-1])
@@ -211,9 +201,7 @@ def check_unusable_backups(folder):
                     link.stop()
             south.command("produce", "orders", data="2\n")
             flags = "--incremental", f"--key-file={folder}/key"
-            newest = south.json(f"backup create {folder}/store {' '.join(flags)}")[
-                "backup"
-            ]
+            newest = south.json(f"backup create {folder}/store {' '.join(flags)}")["backup"]
         damaged = list((folder / "store" / newest).glob("shard-*/*"))
         assert damaged
         for file in damaged:

@@ -51,9 +51,7 @@ def copy_rate(clients, topic, count):
     """Returns MB/s from the first copied record to the last."""
 
     def copied():
-        ends = {
-            TopicPartition(topic, it): OffsetSpec.latest() for it in range(PARTITIONS)
-        }
+        ends = {TopicPartition(topic, it): OffsetSpec.latest() for it in range(PARTITIONS)}
         return sum(it.offset for it in clients.wait(clients.admin.list_offsets(ends)))
 
     until("the topic", lambda: topic in clients.admin.list_topics().topics)
@@ -70,9 +68,7 @@ def check_kafka(folder):
         results = {}
         for topic, megabytes in ("small", BACKLOG_MB // 10), ("large", BACKLOG_MB):
             count = fill(old, topic, megabytes)
-            with Link(
-                folder, file_for(source, f'topics = ["{topic}"]'), cluster
-            ).run() as link:
+            with Link(folder, file_for(source, f'topics = ["{topic}"]'), cluster).run() as link:
                 results[topic] = copy_rate(new, topic, count), peak_mib(link.program)
             cluster.command("topic", "delete", topic)
         settings = folder / "mirror.properties"
@@ -92,17 +88,11 @@ def check_kafka(folder):
             peer.process.kill()
     for name, (rate, memory) in results.items():
         print(f"  {name}: {rate:.1f} MB/s, {memory:.0f} MiB")
-    rate, memory = (
-        a / b for a, b in zip(results["large"], results["peer"], strict=True)
-    )
+    rate, memory = (a / b for a, b in zip(results["large"], results["peer"], strict=True))
     report("rate against MirrorMaker 2", f"{rate:.2f}x", "at least 2x", rate >= 2)
-    report(
-        "memory against MirrorMaker 2", f"{memory:.2f}x", "at most 0.2x", memory <= 0.2
-    )
+    report("memory against MirrorMaker 2", f"{memory:.2f}x", "at most 0.2x", memory <= 0.2)
     growth = results["large"][1] / results["small"][1]
-    report(
-        "memory with a tenfold backlog", f"{growth:.2f}x", "at most 1.2x", growth <= 1.2
-    )
+    report("memory with a tenfold backlog", f"{growth:.2f}x", "at most 1.2x", growth <= 1.2)
 
 
 class SlowResponder(asyncio.Protocol):
@@ -124,9 +114,7 @@ class SlowResponder(asyncio.Protocol):
 
 def check_push(folder):
     endpoint, loop = Endpoint(folder, None), asyncio.new_event_loop()
-    loop.run_until_complete(
-        loop.create_server(SlowResponder, HOST, endpoint.port, backlog=512)
-    )
+    loop.run_until_complete(loop.create_server(SlowResponder, HOST, endpoint.port, backlog=512))
     threading.Thread(target=loop.run_forever, daemon=True).start()
     times, memory = SlowResponder.times, []
     with Cluster(folder / "cluster") as cluster:

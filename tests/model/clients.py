@@ -7,12 +7,13 @@ from typing import Any, TypeVar
 import boto3
 import botocore.config
 import confluent_kafka
-import kontiki
 import kurrentdbclient
 import pika
 from cluster import Cluster
 from confluent_kafka.admin import AdminClient
 from google.protobuf.message import Message
+
+import kontiki
 
 R = TypeVar("R", bound=Message)
 # Only ends a call that hangs.
@@ -79,9 +80,7 @@ class Clients:
     def connect_amqp(self) -> Any:
         url = f"amqp://{self.cluster.address('amqp', self.node)}?heartbeat=0"
         connection = pika.BlockingConnection(pika.URLParameters(url))
-        self.closing.callback(
-            lambda: connection.close() if connection.is_open else None
-        )
+        self.closing.callback(lambda: connection.close() if connection.is_open else None)
         return connection
 
     @cached_property

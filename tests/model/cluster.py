@@ -59,9 +59,7 @@ class Cluster:
         self.directory = directory
         self.binary = os.environ["KONTIKI_BIN"]
         self.environment = {
-            name: value
-            for name, value in os.environ.items()
-            if not name.startswith("KONTIKI_")
+            name: value for name, value in os.environ.items() if not name.startswith("KONTIKI_")
         }
         self.reservation, ports = reserve_ports()
         free = iter(ports)

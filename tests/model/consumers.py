@@ -3,7 +3,6 @@
 import contextlib
 
 import grpc
-import kontiki
 from checks import equal, refused, require
 from plan import operation
 from queue_model import Queue
@@ -11,6 +10,8 @@ from queue_readers import Stream, can_hold, record_delivery
 from queue_writers import any_queue, apply_settings, create_queue, get_queue, send
 from values import Item
 from world import World
+
+import kontiki
 
 
 def await_consumers(world: World, model: Queue, count: int) -> None:
@@ -59,9 +60,7 @@ def take_over(world: World, queue: str) -> None:
         "via": draw.feature("grpc", "amqp", "sqs"),
     },
 )
-def use_temporary_queue(
-    world: World, queue: str, setting: str, item: Item, via: str
-) -> None:
+def use_temporary_queue(world: World, queue: str, setting: str, item: Item, via: str) -> None:
     """A waiting consumer rejects a message and leaves, which deletes the queue."""
     # An exclusive queue waits this long for its owner to return.
     changes = {setting: "true", "consumer_timeout_ms": "100"}

@@ -67,9 +67,7 @@ class Stream:
 @dataclass
 class Store:
     bytes_max: int
-    streams: defaultdict[str, Stream] = field(
-        default_factory=lambda: defaultdict(Stream)
-    )
+    streams: defaultdict[str, Stream] = field(default_factory=lambda: defaultdict(Stream))
     events: list[Event] = field(default_factory=list)
     # Changes and deletions of streams take positions too.
     head: int = 0

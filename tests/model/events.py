@@ -5,14 +5,11 @@ import uuid
 from collections.abc import Iterator
 from typing import Any
 
-import kontiki
 import kurrentdbclient
 import settings
 import values
 from checks import equal, refused, require
 from event_model import STORE, Event, Store, Stream, event_type
-from kontiki.cqrs import ReadModel
-from kontiki.v1 import topics_pb2
 from kurrentdbclient import StreamState
 from kurrentdbclient import exceptions as kurrent_errors
 from plan import Arguments, Draw, operation
@@ -20,6 +17,10 @@ from settings import Settings
 from topic_readers import fetch_kafka
 from values import Item, Payload
 from world import World
+
+import kontiki
+from kontiki.cqrs import ReadModel
+from kontiki.v1 import topics_pb2
 
 OVERHEAD_BYTES = 1024
 CONFLICTS = (kontiki.AppendConflictError, kurrent_errors.WrongCurrentVersionError)
@@ -303,9 +304,7 @@ def delete_stream(world: World, stream: str, tombstone: bool, via: str) -> None:
         "backward": draw.chance(0.3),
     },
 )
-def read_stream(
-    world: World, stream: str, via: str = "grpc", backward: bool = False
-) -> None:
+def read_stream(world: World, stream: str, via: str = "grpc", backward: bool = False) -> None:
     model = get_store(world).streams[stream]
 
     def read() -> list[Seen]:
@@ -327,9 +326,7 @@ def read_stream(
         compare("stream", f"{stream} over {via}", read(), expected)
 
 
-@operation(
-    "events", 3, lambda draw: {"via": draw.feature("grpc", "kurrentdb", "kafka")}
-)
+@operation("events", 3, lambda draw: {"via": draw.feature("grpc", "kurrentdb", "kafka")})
 def read_store(world: World, via: str = "grpc") -> None:
     store, native = get_store(world), world.clients.native.events()
     if via == "grpc":
@@ -366,9 +363,7 @@ def read_persistent(world: World, stream: str, last: Item, strategy: Any) -> Non
     if model.is_tombstoned:
         return
     if model.subscribed is None:
-        client.create_subscription_to_stream(
-            world.prefix, stream, consumer_strategy=strategy
-        )
+        client.create_subscription_to_stream(world.prefix, stream, consumer_strategy=strategy)
         model.subscribed = 0
     append(world, stream, [last])
     seen: list[Seen] = []

@@ -41,9 +41,7 @@ def matches_pattern(pattern: list[str], words: list[str]) -> bool:
     return is_same and matches_pattern(pattern[1:], words[1:])
 
 
-def route(
-    exchanges: dict[str, Exchange], first: str, key: str, label: bytes | None
-) -> list[str]:
+def route(exchanges: dict[str, Exchange], first: str, key: str, label: bytes | None) -> list[str]:
     """Returns the queues and topics that get one copy of a message."""
     pending, reached = [first], {first}
     while pending:

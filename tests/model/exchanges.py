@@ -1,22 +1,22 @@
 """Operations on exchanges, which route to queues, topics and each other."""
 
 import exchange_model
-import kontiki
 import queue_writers
 import settings
 import topic_writers
 import values
 from checks import equal, refused
+from clients import TIMEOUT_S
 from exchange_model import CHOOSING, Binding, Exchange
-from kontiki.messages import encode_message
-from kontiki.v1 import exchange_pb2
 from plan import Arguments, Draw, operation
 from settings import Settings
 from topic_model import Record
 from values import Item
 from world import World
 
-from clients import TIMEOUT_S
+import kontiki
+from kontiki.messages import encode_message
+from kontiki.v1 import exchange_pb2
 
 ROUTING_KEYS = ("eu.paid", "eu.paid", "eu", "us.paid.late")
 PATTERNS = ("#", "eu.*", "*.paid.#")
@@ -37,9 +37,7 @@ def get_exchange(world: World, exchange: str) -> Exchange:
     0.4,
     lambda draw: {
         "exchange": any_exchange(draw),
-        "changes": settings.draw_settings(
-            draw, settings.EXCHANGE, settings.EXCHANGE_PROFILES
-        ),
+        "changes": settings.draw_settings(draw, settings.EXCHANGE, settings.EXCHANGE_PROFILES),
     },
     initial=2,
 )
@@ -77,9 +75,7 @@ def draw_binding(draw: Draw) -> Arguments:
 
 
 @operation("queues exchanges", 2, draw_binding, initial=4)
-def toggle_binding(
-    world: World, exchange: str, target: str, key: str, label: str | None
-) -> None:
+def toggle_binding(world: World, exchange: str, target: str, key: str, label: str | None) -> None:
     """Creates a binding, or removes it if it exists."""
     model = get_exchange(world, exchange)
     if model.kind in CHOOSING:
@@ -134,13 +130,9 @@ def publish(world: World, exchange: str, item: Item, key: str, via: str) -> None
     if any(queue.is_limited for queue in queues):
         return
     if via.startswith("amqp"):
-        queue_writers.publish_amqp(
-            world, model.name, key, message, in_transaction=via != "amqp"
-        )
+        queue_writers.publish_amqp(world, model.name, key, message, in_transaction=via != "amqp")
     elif via == "units":
-        world.clients.native.unit(timeout=TIMEOUT_S).publish(
-            model.name, key, sent
-        ).commit()
+        world.clients.native.unit(timeout=TIMEOUT_S).publish(model.name, key, sent).commit()
     else:
         done = connection.call("Exchanges/Publish", request, response, idempotent=False)
         equal("refused", "the error", done.results[0].error.message, "")

@@ -3,12 +3,11 @@
 import json
 import shutil
 
+from clients import Clients
 from cluster import NODES
 from plan import operation
 from topic_writers import close_producers
 from world import World
-
-from clients import Clients
 
 
 @operation("", 1.5, lambda draw: {"node": draw.one(*NODES)})
@@ -23,9 +22,7 @@ def move_leaders(world: World, node: int) -> None:
     for shard in json.loads(described)["shards"]:
         if shard["leader"] != node:
             number = str(shard["shard"])
-            world.cluster.command(
-                "cluster", "transfer-leadership", number, f"--to={node}"
-            )
+            world.cluster.command("cluster", "transfer-leadership", number, f"--to={node}")
     world.cluster.wait_until_healthy()
 
 

@@ -30,9 +30,7 @@ def create_feed(world: World, feed: str, source: str | None, queue: str) -> None
     target = get_queue(world, queue)
     if feed in world.feeds:
         world.clients.native.delete_feed(world.feeds.pop(feed).name)
-    is_copied = any(
-        (it.source, it.queue) == (source, queue) for it in world.feeds.values()
-    )
+    is_copied = any((it.source, it.queue) == (source, queue) for it in world.feeds.values())
     if source is None or target.is_limited or is_copied:
         return
     if source == STORE:

@@ -4,11 +4,12 @@ from collections.abc import Sequence
 
 from checks import equal, require
 from event_model import STORE
-from kontiki.v1 import cluster_pb2
 from plan import Arguments, Draw, operation
 from queue_writers import any_queue
 from topic_writers import any_topic
 from world import World
+
+from kontiki.v1 import cluster_pb2
 
 
 def draw_move(draw: Draw) -> Arguments:

@@ -26,9 +26,7 @@ class Mutant(NamedTuple):
 
 
 MUTANTS = (
-    Mutant(
-        "compression-refuses-small-records", "topics", "compression", "refused in", 71
-    ),
+    Mutant("compression-refuses-small-records", "topics", "compression", "refused in", 71),
     Mutant("lag-counts-markers", "topics transactions", "", "lag:", 286),
     Mutant(
         "retention-ignores-transactions",
@@ -88,9 +86,7 @@ def results(cluster: Cluster) -> Iterator[bool]:
             print(f"FAILED {mutant.name}: not detected in {SEEDS_MAX} seeds")
         else:
             seed, failed = found
-            print(
-                f"ok     {mutant.name}, seed {seed}: {failed.detail:.160}", flush=True
-            )
+            print(f"ok     {mutant.name}, seed {seed}: {failed.detail:.160}", flush=True)
             if seed != mutant.seed:
                 print("note: store this seed in tests/model/mutants.py")
         yield found is not None

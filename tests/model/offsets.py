@@ -3,14 +3,14 @@
 from typing import Any
 
 from checks import equal, require
+from clients import TIMEOUT_S
 from confluent_kafka import TopicPartition
-from kontiki.v1 import groups_pb2
 from plan import Arguments, Draw, operation
 from topic_model import Topic
 from topic_writers import any_topic, draw_producer, get_topic, kafka_producer
 from world import World
 
-from clients import TIMEOUT_S
+from kontiki.v1 import groups_pb2
 
 
 def consumed(model: Topic, unread: int) -> dict[int, int]:
@@ -53,9 +53,7 @@ def commit_offsets(world: World, topic: str, unread: int, via: str) -> None:
         model.partitions[number].committed = offset
 
 
-@operation(
-    "topics transactions", 2, lambda draw: draw_position(draw) | draw_producer(draw)
-)
+@operation("topics transactions", 2, lambda draw: draw_position(draw) | draw_producer(draw))
 def commit_offsets_in_transaction(
     world: World, topic: str, unread: int, producer: str, codec: str
 ) -> None:

@@ -100,9 +100,7 @@ def operation(
 
     def register(run: F) -> F:
         needed = frozenset(areas.split())
-        OPERATIONS[run.__name__] = Operation(
-            run, needed, weight, draw, initial, inserted
-        )
+        OPERATIONS[run.__name__] = Operation(run, needed, weight, draw, initial, inserted)
         return run
 
     return register

@@ -4,13 +4,14 @@ import threading
 from dataclasses import dataclass
 from typing import Any
 
-import kontiki
 from checks import equal
 from event_model import event_type
 from events import get_store, read_model
-from kontiki.cqrs import Projector, View
 from plan import operation
 from world import World
+
+import kontiki
+from kontiki.cqrs import Projector, View
 
 
 @dataclass

@@ -170,9 +170,7 @@ def is_valid(settings: Settings) -> bool:
         or (is_fifo and settings["priority_max"] != "0")
         or (is_fifo and settings["fair_groups"] == "true")
         or (settings["dead_letter"] and settings["dead_letter_exchange"])
-        or (
-            settings["dead_letter_routing_key"] and not settings["dead_letter_exchange"]
-        )
+        or (settings["dead_letter_routing_key"] and not settings["dead_letter_exchange"])
     )
 
 

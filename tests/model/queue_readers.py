@@ -9,16 +9,17 @@ from queue import SimpleQueue
 from typing import Any, NamedTuple
 
 import grpc
-import kontiki
 import queue_model
 import values
 from checks import equal, require
-from kontiki.v1 import queue_pb2
 from plan import operation
 from queue_model import Message, Queue
 from queue_writers import LONG_S, any_queue, get_queue
 from values import Payload
 from world import World
+
+import kontiki
+from kontiki.v1 import queue_pb2
 
 Peeked = queue_pb2.PeekResponse.Peeked
 ACTIONS = ("acknowledge", "acknowledge", "release", "fail", "reject", "reject")
@@ -65,11 +66,7 @@ def pair_up(model: Queue, stored: list[Peeked]) -> list[tuple[Message, Peeked]]:
     expected = [it for it in model.messages if it not in unpaired]
     for source in {None if it.id else it.source for it in expected}:
         orders = [
-            [
-                it.payload.id
-                for it in messages
-                if (None if it.id else it.source) == source
-            ]
+            [it.payload.id for it in messages if (None if it.id else it.source) == source]
             for messages in (actual, expected)
         ]
         equal("order", f"the order in {model.name}", *orders)
@@ -158,9 +155,7 @@ def receive_grpc(world: World, name: str) -> Iterator[Delivery | None]:
 
 
 @contextlib.contextmanager
-def receive_amqp(
-    world: World, name: str, is_pushed: bool = False
-) -> Iterator[Delivery | None]:
+def receive_amqp(world: World, name: str, is_pushed: bool = False) -> Iterator[Delivery | None]:
     with world.clients.amqp.channel() as channel:
         if is_pushed:
             channel.basic_qos(prefetch_count=1)
@@ -232,9 +227,7 @@ class Stream:
         self.requests.put(request.SerializeToString())
 
     def receive(self) -> Delivery:
-        (it,) = next(
-            response.messages for response in self.responses if response.messages
-        )
+        (it,) = next(response.messages for response in self.responses if response.messages)
 
         def settle(action: str) -> None:
             fields = {"release": {"failed": True}} if action == "fail" else {action: {}}
@@ -340,9 +333,7 @@ def leased_message(world: World, model: Queue, delivery: Delivery) -> Message:
     return new[0]
 
 
-@operation(
-    "queues", 2, lambda draw: {"queue": any_queue(draw), "action": draw.one(*ACTIONS)}
-)
+@operation("queues", 2, lambda draw: {"queue": any_queue(draw), "action": draw.one(*ACTIONS)})
 def settle_held(world: World, queue: str, action: str) -> None:
     model = get_queue(world, queue)
     for message in model.having("leased")[:1]:

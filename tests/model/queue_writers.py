@@ -5,21 +5,21 @@ import dataclasses
 from typing import Any
 
 import botocore.exceptions
-import kontiki
 import pika
 import queue_model
 import settings
 import values
 from checks import equal, refused
-from kontiki.messages import encode_message
-from kontiki.v1 import inspection_pb2, queue_pb2
+from clients import TIMEOUT_S
 from plan import Arguments, Draw, operation
 from queue_model import OVERHEAD_BYTES, Message, Queue
 from settings import Settings
 from values import Item, Payload
 from world import World
 
-from clients import TIMEOUT_S
+import kontiki
+from kontiki.messages import encode_message
+from kontiki.v1 import inspection_pb2, queue_pb2
 
 DEAD_LETTERS = "dlq"
 AWS_BYTES_MAX = {"sqs": 1 << 20, "sns": 256 << 10}
@@ -170,9 +170,7 @@ def publish_amqp(
             channel.tx_commit()
 
 
-def send_aws(
-    world: World, model: Queue, message: Message, via: str, deduplication_id: str
-) -> None:
+def send_aws(world: World, model: Queue, message: Message, via: str, deduplication_id: str) -> None:
     body = (message.payload.value or b"").decode()
     options: dict[str, Any] = {"MessageGroupId": message.group}
     options["MessageAttributes"] = {
@@ -226,9 +224,7 @@ def send(
     timing: str = "",
 ) -> None:
     model = get_queue(world, queue)
-    size = min(
-        int(model.settings["message_bytes_max"]), AWS_BYTES_MAX.get(via, 1 << 30)
-    )
+    size = min(int(model.settings["message_bytes_max"]), AWS_BYTES_MAX.get(via, 1 << 30))
     options: dict[str, Any] = {"priority": priority}
     if timing == "delayed" and not model.has("fifo"):
         options["delay"] = LONG_S
@@ -274,9 +270,7 @@ def send_grpc(
         world.clients.native.send(model.name, message)
         return
     # The client would retry until the queue has room.
-    request = queue_pb2.SendRequest(
-        queue=model.name, messages=[encode_message(message)]
-    )
+    request = queue_pb2.SendRequest(queue=model.name, messages=[encode_message(message)])
     connection = world.clients.native.connection
     connection.attempt("Queue/Send", request, queue_pb2.SendResponse, TIMEOUT_S)
 
@@ -292,9 +286,7 @@ def purge(world: World, queue: str) -> None:
     equal("purge", "the count", done.removed, before - len(model.messages))
 
 
-@operation(
-    "queues", 0.7, lambda draw: {"queue": any_queue(draw), "index": draw.one(0, 1, -1)}
-)
+@operation("queues", 0.7, lambda draw: {"queue": any_queue(draw), "index": draw.one(0, 1, -1)})
 def delete_message(world: World, queue: str, index: int) -> None:
     model = get_queue(world, queue)
     if model.messages:

@@ -9,13 +9,14 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import kontiki
 import mutants
 import settings
 from checks import Failure
 from cluster import Cluster
 from execution import Executor
 from plan import STEPS, Draw, Step, draw_plan
+
+import kontiki
 
 
 def all_features() -> list[str]:
@@ -101,11 +102,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="kontiki-model.") as directory:
         cluster = Cluster(Path(directory))
         try:
-            run = (
-                mutants.results(cluster)
-                if options.mutants
-                else results(cluster, options)
-            )
+            run = mutants.results(cluster) if options.mutants else results(cluster, options)
             for outcome in run:
                 outcomes.append(outcome)
         except (Failure, OSError, KeyboardInterrupt) as error:

@@ -2,7 +2,6 @@
 
 import botocore.exceptions
 import confluent_kafka
-import kontiki
 import pika
 from checks import refused
 from plan import Arguments, Draw, operation
@@ -10,6 +9,8 @@ from queue_writers import any_queue, apply_settings, get_queue, send
 from topic_writers import alter_topic, any_topic, produce
 from values import Item
 from world import World
+
+import kontiki
 
 SUBJECT = "orders"
 SCHEMA = kontiki.Schema("json", '{"type": "object", "required": ["order"]}')
@@ -57,9 +58,7 @@ def produce_validated(
         **draw_items(draw, "json"),
     },
 )
-def send_validated(
-    world: World, queue: str, via: str, valid: Item, invalid: Item
-) -> None:
+def send_validated(world: World, queue: str, via: str, valid: Item, invalid: Item) -> None:
     if (model := get_queue(world, queue)).is_limited:
         return
     world.clients.native.schemas().register(SUBJECT, SCHEMA)

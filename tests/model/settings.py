@@ -8,11 +8,12 @@ import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-import kontiki
 from checks import equal
 from cluster import Cluster
 from plan import CODECS, Draw
 from values import KEY_HEADER
+
+import kontiki
 
 
 @dataclass(frozen=True)
@@ -194,9 +195,7 @@ def check_declared(cluster: Cluster, client: kontiki.Client) -> None:
     check_names("stream limits", limits, STREAM)
 
 
-def check_table(
-    kind: str, table: Table, described: Settings, create: Callable[..., None]
-) -> None:
+def check_table(kind: str, table: Table, described: Settings, create: Callable[..., None]) -> None:
     # A description has the defaults. Only the error for an unknown setting also lists
     # patterns such as `label.KEY`.
     names = list(described)

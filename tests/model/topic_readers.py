@@ -8,17 +8,17 @@ from typing import Any, NamedTuple
 
 import confluent_kafka
 import grpc
-import kontiki
 import values
 from checks import equal, require
-from kontiki.v1 import log_pb2, pubsub_pb2
+from clients import TIMEOUT_S
 from plan import operation
 from topic_model import Partition, Record, Topic
 from topic_writers import any_topic, get_topic
 from values import Payload
 from world import World
 
-from clients import TIMEOUT_S
+import kontiki
+from kontiki.v1 import log_pb2, pubsub_pb2
 
 
 class Seen(NamedTuple):
@@ -79,9 +79,7 @@ def fetch_kafka(world: World, name: str, count: int, uncommitted: bool) -> list[
     with world.clients.kafka_consumer("reader", isolation) as consumer:
         consumer.list_topics(name, TIMEOUT_S)
         start = confluent_kafka.OFFSET_BEGINNING
-        consumer.assign(
-            [confluent_kafka.TopicPartition(name, it, start) for it in unfinished]
-        )
+        consumer.assign([confluent_kafka.TopicPartition(name, it, start) for it in unfinished])
         while unfinished:
             it = consumer.poll(world.patience_s)
             require(it is not None, "stalled", f"no end of partitions {unfinished}")
@@ -204,9 +202,7 @@ def check_offsets(world: World, model: Topic) -> list[int]:
         "uncommitted": draw.chance(0.25),
     },
 )
-def consume(
-    world: World, topic: str, via: str = "grpc", uncommitted: bool = False
-) -> None:
+def consume(world: World, topic: str, via: str = "grpc", uncommitted: bool = False) -> None:
     model = get_topic(world, topic)
     count = len(model.partitions)
     if via == "amqp" and count > 1:

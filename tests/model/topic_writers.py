@@ -4,20 +4,20 @@ import time
 from typing import Any
 
 import confluent_kafka
-import kontiki
 import settings
 import topic_model
 import values
 from checks import equal, refused
+from clients import TIMEOUT_S
 from confluent_kafka.admin import NewTopic  # type: ignore[attr-defined]
-from kontiki.v1 import log_pb2, topics_pb2
 from plan import CODECS, Arguments, Draw, Omitted, operation
 from settings import HOUR, Settings
 from topic_model import Partition, Record, Topic
 from values import Item, Payload
 from world import World
 
-from clients import TIMEOUT_S
+import kontiki
+from kontiki.v1 import log_pb2, topics_pb2
 
 # The batch header, and a record's framing, key and headers.
 OVERHEAD_BYTES = 256
@@ -105,9 +105,7 @@ def create_topic(
         world.clients.call("Topics/AlterTopic", request, topics_pb2.AlterTopicResponse)
 
 
-@operation(
-    "topics", 2, lambda draw: {"topic": any_topic(draw), "changes": draw_changes(draw)}
-)
+@operation("topics", 2, lambda draw: {"topic": any_topic(draw), "changes": draw_changes(draw)})
 def alter_topic(world: World, topic: str, changes: Settings) -> None:
     model = get_topic(world, topic)
     request = topics_pb2.AlterTopicRequest(topic=model.name, set=changes)
@@ -131,16 +129,12 @@ def add_partition(world: World, topic: str) -> None:
         return
     close_producers(world)
     count = len(model.partitions) + 1
-    world.cluster.command(
-        "topic", "add-partitions", model.name, f"--partitions={count}"
-    )
+    world.cluster.command("topic", "add-partitions", model.name, f"--partitions={count}")
     world.clients.native.connection.forget_topic(model.name)
     model.partitions.append(Partition())
 
 
-@operation(
-    "topics", 0.6, lambda draw: {"topic": any_topic(draw), "keep": draw.one(0, 1, 4)}
-)
+@operation("topics", 0.6, lambda draw: {"topic": any_topic(draw), "keep": draw.one(0, 1, 4)})
 def delete_records(world: World, topic: str, keep: int) -> None:
     model = get_topic(world, topic)
     request = log_pb2.DeleteRecordsRequest()
@@ -149,9 +143,7 @@ def delete_records(world: World, topic: str, keep: int) -> None:
         request.targets.add(topic=model.name, partition=number, before_offset=before)
         partition.start_min = max(partition.start_min, before)
         partition.start_max = max(partition.start_max, before)
-    done = world.clients.call(
-        "Log/DeleteRecords", request, log_pb2.DeleteRecordsResponse
-    )
+    done = world.clients.call("Log/DeleteRecords", request, log_pb2.DeleteRecordsResponse)
     equal("refused", "errors", [it.error for it in done.results if it.error.code], [])
 
 
@@ -166,9 +158,7 @@ def partition_of(model: Topic, payload: Payload) -> int | None:
     return None if payload.key else payload.id % len(model.partitions)
 
 
-def record_written(
-    model: Topic, written: list[tuple[Payload, int, int]], **fields: Any
-) -> None:
+def record_written(model: Topic, written: list[tuple[Payload, int, int]], **fields: Any) -> None:
     """Adds payloads with their acknowledged partitions and offsets to the model."""
     for number in {number for _, number, _ in written}:
         model.partitions[number].last_write = model.partitions[number].end
@@ -345,9 +335,7 @@ def write_kafka(
     for report in reports.values():
         if report.error():
             raise confluent_kafka.KafkaException(report.error())
-    return [
-        (it, reports[it.id].partition(), reports[it.id].offset()) for it in payloads
-    ]
+    return [(it, reports[it.id].partition(), reports[it.id].offset()) for it in payloads]
 
 
 def kafka_producer(

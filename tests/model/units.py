@@ -5,18 +5,18 @@ from concurrent.futures import ThreadPoolExecutor
 
 import events
 import faults
-import kontiki
 import offsets
 import queue_writers
 import topic_readers
 import topic_writers
 from checks import refused, require
+from clients import TIMEOUT_S, Clients
 from cluster import NODES
 from plan import Arguments, Draw, operation
 from values import Item
 from world import World
 
-from clients import TIMEOUT_S, Clients
+import kontiki
 
 # Gives the copies of an item in different targets different ids.
 MESSAGE_IDS, EVENT_IDS = 100_000, 200_000
@@ -63,9 +63,7 @@ def unit(
             # A decision reports no positions, so the test chooses the partitions.
             number = it.id % len(log.partitions)
             chosen = number if is_prepared else topic_writers.partition_of(log, it)
-            work.produce(
-                log.name, it.value, key=it.key, headers=it.headers, partition=chosen
-            )
+            work.produce(log.name, it.value, key=it.key, headers=it.headers, partition=chosen)
             records.append((it, number))
         consumed = {} if unread is None else offsets.consumed(log, unread)
         for number, offset in consumed.items():
@@ -179,9 +177,7 @@ def dependent_units(
             work = client.unit(timeout=TIMEOUT_S).append(
                 events.new_events(payloads, None), expect=condition
             )
-            work.produce(
-                log.name, it.value, key=it.key, headers=it.headers, partition=0
-            )
+            work.produce(log.name, it.value, key=it.key, headers=it.headers, partition=0)
             works.append(work)
             client.events().head()  # Connects before the node is slow.
             store.append(stream, payloads, None)

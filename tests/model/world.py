@@ -6,13 +6,12 @@ from typing import Any, TypeVar
 
 import checks
 import confluent_kafka
+from clients import Clients
 from cluster import Cluster
 from event_model import Store
 from exchange_model import Exchange
 from queue_model import Queue
 from topic_model import Topic
-
-from clients import Clients
 
 T = TypeVar("T")
 

@@ -13,9 +13,10 @@ from typing import Any, Protocol
 
 import boto3
 import confluent_kafka
-import kontiki
 import kurrentdbclient
 import pika
+
+import kontiki
 
 # Only ends a check that hangs.
 TIMEOUT_S = 60
@@ -81,9 +82,7 @@ def aws(service: str, endpoint: str) -> Any:
 
 
 def command(*arguments: str) -> str:
-    done = subprocess.run(
-        [os.environ["KONTIKI_BIN"], *arguments], capture_output=True, text=True
-    )
+    done = subprocess.run([os.environ["KONTIKI_BIN"], *arguments], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     return done.stdout
 

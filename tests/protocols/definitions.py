@@ -101,9 +101,7 @@ def create(it: Cluster) -> None:
     for name in "mail", "dead", "gone":
         it.sqs.create_queue(QueueName=name, tags={"version": "1.10"})
         match = {"FilterPolicy": json.dumps({"to": [name]}, indent=2)}
-        it.sns.subscribe(
-            TopicArn=TOPIC, Protocol="sqs", Endpoint=arn + name, Attributes=match
-        )
+        it.sns.subscribe(TopicArn=TOPIC, Protocol="sqs", Endpoint=arn + name, Attributes=match)
     it.sqs.delete_queue(QueueUrl=it.queue_url("gone"))
     it.sqs.create_queue(QueueName="jobs.fifo", Attributes={"FifoQueue": "true"})
     redrive = json.dumps({"deadLetterTargetArn": arn + "dead", "maxReceiveCount": 3})
@@ -195,9 +193,7 @@ def edit(it: Cluster, file: str) -> None:
     assert it.run("export") == file
 
     # The gateway applies a new policy to the queue, and the file does not revert that.
-    longer = file.replace(
-        '"definition":{"max-length":5', '"definition":{"max-length":9'
-    )
+    longer = file.replace('"definition":{"max-length":5', '"definition":{"max-length":9')
     it.run("apply - --allow-data-loss", longer)
     deadline = time.monotonic() + 120
     while "length_max = 900" not in it.run("export --kind queue"):

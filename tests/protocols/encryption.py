@@ -87,9 +87,7 @@ def write_marks(is_encrypted: bool) -> dict[str, str]:
     overview = json.load(opener.open(f"http://127.0.0.1:{port}/api/overview"))
     notes = [note["text"] for note in overview["cluster"]["nodes"][0]["notes"]]
     assert ("encrypted" in notes) == is_encrypted, notes
-    sns.subscribe(
-        TopicArn=topic, Protocol="sqs", Endpoint=queue["Attributes"]["QueueArn"]
-    )
+    sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=queue["Attributes"]["QueueArn"])
     sns.publish(TopicArn=topic, Message=mark("SNS body"))
     schema = {"type": "record", "name": mark("schema"), "fields": []}
     path = f"/subjects/{mark('subject')}/versions"

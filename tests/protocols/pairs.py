@@ -12,8 +12,9 @@ from contextlib import contextmanager
 from functools import partial
 
 import _clients
-import kontiki
 from _clients import Client, Message, command, first, native
+
+import kontiki
 
 CLIENTS: list[Client] = [
     _clients.GrpcQueue(),
@@ -152,9 +153,7 @@ def routes(writer: Client, reader: Client) -> list[bool]:
 def main() -> None:
     failures = 0
     for writer, reader in itertools.product(CLIENTS, repeat=2):
-        for dies, check in itertools.product(
-            routes(writer, reader), [forwarding, forging]
-        ):
+        for dies, check in itertools.product(routes(writer, reader), [forwarding, forging]):
             try:
                 check(writer, reader, dies)
             except Exception as error:

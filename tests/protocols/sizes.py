@@ -175,9 +175,7 @@ def sns(name: str, sent: list[bytes]) -> None:
         Attributes={"RawMessageDelivery": "true"},
     )
     for entries in batches(sent, 256 * KIB, "Message"):
-        result = next(SNS).publish_batch(
-            TopicArn=topic, PublishBatchRequestEntries=entries
-        )
+        result = next(SNS).publish_batch(TopicArn=topic, PublishBatchRequestEntries=entries)
         assert not result.get("Failed"), result["Failed"]
     receive_all(url, sent)
     next(SNS).delete_topic(TopicArn=topic)

@@ -161,9 +161,7 @@ class Topic:
         for amount in cents:
             context = SerializationContext(self.name, MessageField.VALUE, [])
             value = serializer(self.codec.order(version, amount), context)
-            self.producer.produce(
-                self.name, value, headers=context.headers, on_delivery=delivered
-            )
+            self.producer.produce(self.name, value, headers=context.headers, on_delivery=delivered)
         self.producer.flush(TIMEOUT_S)
         assert errors == [None] * len(cents), errors
 

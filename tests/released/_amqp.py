@@ -24,9 +24,7 @@ def management_get(cluster: Cluster, path: str) -> Any:
 @contextmanager
 def open_channel(cluster: Cluster, user: str = "admin") -> Iterator[Any]:
     credentials = pika.PlainCredentials(user, PASSWORD)
-    parameters = pika.ConnectionParameters(
-        HOST, cluster.port("amqp"), "shop", credentials
-    )
+    parameters = pika.ConnectionParameters(HOST, cluster.port("amqp"), "shop", credentials)
     with pika.BlockingConnection(parameters) as connection:
         channel = connection.channel()
         # A confirmed message is in its queues, so no read has to wait for it.
@@ -41,9 +39,7 @@ def drain(channel: Any, queue: str) -> list[dict[str, Any]]:
         if method is None:
             return messages
         delivery = select(vars(method), "exchange routing_key redelivered")
-        present = {
-            name: value for name, value in vars(properties).items() if value is not None
-        }
+        present = {name: value for name, value in vars(properties).items() if value is not None}
         messages.append({**delivery, **present, "body": body})
 
 

@@ -39,9 +39,7 @@ def clients(cluster: Cluster) -> tuple[Any, Any]:
 def parse_nested(fields: dict[str, Any]) -> dict[str, Any]:
     """Parses values that are JSON objects, so that key order does not count."""
     return {
-        name: json.loads(value)
-        if isinstance(value, str) and value.startswith("{")
-        else value
+        name: json.loads(value) if isinstance(value, str) and value.startswith("{") else value
         for name, value in fields.items()
     }
 

@@ -68,9 +68,7 @@ class Cluster:
         self.console_port = self.base_port + 2
         # The caller's variables may name another cluster or configuration file.
         self.environment = {
-            name: value
-            for name, value in os.environ.items()
-            if not name.startswith("KONTIKI_")
+            name: value for name, value in os.environ.items() if not name.startswith("KONTIKI_")
         }
 
     def port(self, gateway: str) -> int:
@@ -152,9 +150,7 @@ class Cluster:
         ]
         log = self.folder / "dev.log"
         with log.open("wb") as file:
-            process = subprocess.Popen(
-                command, env=self.environment, stdout=file, stderr=file
-            )
+            process = subprocess.Popen(command, env=self.environment, stdout=file, stderr=file)
         try:
             wait_until_ready(process, log)
             yield

@@ -12,9 +12,7 @@ from _rows import Rows, flatten, select
 PARTITION_COUNTS = {"events": 2, "ledger": 1}
 
 
-def options(
-    cluster: Cluster, user: str = "admin", mechanism: str = "PLAIN"
-) -> dict[str, Any]:
+def options(cluster: Cluster, user: str = "admin", mechanism: str = "PLAIN") -> dict[str, Any]:
     return {
         "bootstrap_servers": f"{HOST}:{cluster.port('kafka')}",
         "security_protocol": "SASL_PLAINTEXT",
@@ -85,9 +83,7 @@ def read_groups(cluster: Cluster) -> Rows:
 
 def read_settings(cluster: Cluster) -> Rows:
     settings = cluster.json("topic describe events")["settings"]
-    yield from flatten(
-        "kafka.settings", select(settings, "retention_ms message_bytes_max")
-    )
+    yield from flatten("kafka.settings", select(settings, "retention_ms message_bytes_max"))
 
 
 def resume_group(cluster: Cluster) -> Rows:

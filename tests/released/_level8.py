@@ -20,9 +20,7 @@ def read_events(cluster: Cluster) -> Rows:
 def read_messages(cluster: Cluster) -> Rows:
     entries = cluster.output("topic", "list-keys", "views", "--values")
     yield from flatten("lookup", entries.split())
-    records = cluster.documents(
-        "consume refunds --until-end --subject refunds --as-version 2.0"
-    )
+    records = cluster.documents("consume refunds --until-end --subject refunds --as-version 2.0")
     yield from flatten("converted", [json.loads(each["value"]) for each in records])
     yield from flatten("tracked", ': "tracked"' in cluster.json_text("where invoice-1"))
     committed = _kafka.consume(cluster, None, "ledger", "read_committed")

@@ -9,8 +9,7 @@ from _rows import Rows, flatten
 
 # The other fields of a queue's description, such as its leader, vary between runs.
 QUEUE_FIELDS = re.compile(
-    "available|leased|scheduled|messages|bytes|fifo|attempts|dead_letter"
-    "|priority_max|lease_ms"
+    "available|leased|scheduled|messages|bytes|fifo|attempts|dead_letter|priority_max|lease_ms"
 )
 
 
@@ -32,9 +31,7 @@ def read_topics(cluster: Cluster) -> Rows:
             ]
             yield " ".join(map(str, fields))
     file = cluster.folder / "file"
-    cluster.output(
-        "consume", "files", "--from=earliest", "--until-end", f"--output-file={file}"
-    )
+    cluster.output("consume", "files", "--from=earliest", "--until-end", f"--output-file={file}")
     yield hashlib.sha256(file.read_bytes()).hexdigest()
 
 

@@ -152,9 +152,7 @@ def check(fixtures: Path, way: str, folder: Path) -> str:
     if lines := differences(expected, rows):
         for line in lines[:DIFFERENCES_SHOWN_MAX]:
             print(line)
-        problems.append(
-            f"{len(lines)} rows are missing (-) or unexpected (+), first: {lines[0]}"
-        )
+        problems.append(f"{len(lines)} rows are missing (-) or unexpected (+), first: {lines[0]}")
     if fields:
         print("\n".join(fields[:DIFFERENCES_SHOWN_MAX]))
         problems.append(f"{len(fields)} JSON fields are missing, first: {fields[0]}")

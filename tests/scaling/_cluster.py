@@ -64,9 +64,7 @@ class Cluster(contextlib.ExitStack):
         nodes = range(len(self.listeners) + 1, total + 1)
         for node in nodes:
             host = self.prepare_host(node)
-            self.listeners[node] = {
-                it: f"{host}:{next(self.ports)}" for it in LISTENERS
-            }
+            self.listeners[node] = {it: f"{host}:{next(self.ports)}" for it in LISTENERS}
         self.members = self.members or ",".join(
             f"{node}={self.listeners[node]['peer']}" for node in nodes
         )
@@ -87,9 +85,7 @@ class Cluster(contextlib.ExitStack):
         ]
         self.directory.mkdir(exist_ok=True)
         with open(self.directory / f"node-{node}.log", "ab") as log:
-            process = subprocess.Popen(
-                command, env=self.environment, stdout=log, stderr=log
-            )
+            process = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)
         self.processes[node] = self.enter_context(process)
         self.callback(process.kill)
 
@@ -141,9 +137,7 @@ class Cluster(contextlib.ExitStack):
         """Returns the next data shard, preferably one with another leader."""
         shards = self.shards()
         others = sorted(set(shards) - {0, source}, key=lambda it: it < source)
-        return min(
-            others, key=lambda it: shards[it]["leader"] == shards[source]["leader"]
-        )
+        return min(others, key=lambda it: shards[it]["leader"] == shards[source]["leader"])
 
     def rebalance(self) -> None:
         self.command(f"cluster rebalance --wait={TIMEOUT_S}s")

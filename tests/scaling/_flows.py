@@ -13,9 +13,8 @@ import boto3
 import botocore.config
 import confluent_kafka as kafka
 import pika
-from checks import eventually, require
-
 from _cluster import TIMEOUT_S, Cluster
+from checks import eventually, require
 
 # Readers of queues stay this many messages behind, so that each move carries some.
 BACKLOG = 30
@@ -80,9 +79,7 @@ class KafkaPlain(Flow):
 
     kind = "topic"
 
-    def __init__(
-        self, cluster: Cluster, name: str, rate: float = 40, partitions: int = 1
-    ) -> None:
+    def __init__(self, cluster: Cluster, name: str, rate: float = 40, partitions: int = 1) -> None:
         super().__init__(cluster, name, rate)
         self.partitions = range(partitions)
         cluster.command(f"topic create {name} --partitions={partitions}")
@@ -122,14 +119,10 @@ class KafkaPlain(Flow):
         numbers, unread = [], set(self.partitions)
         with contextlib.closing(self.client(kafka.Consumer, settings)) as consumer:
             start = kafka.OFFSET_BEGINNING
-            consumer.assign(
-                [kafka.TopicPartition(self.name, it, start) for it in unread]
-            )
+            consumer.assign([kafka.TopicPartition(self.name, it, start) for it in unread])
             while unread:
                 record = consumer.poll(TIMEOUT_S)
-                require(
-                    record is not None, self.name, f"cannot read partitions {unread}"
-                )
+                require(record is not None, self.name, f"cannot read partitions {unread}")
                 if not record.error():
                     numbers.append(int(record.key()))
                 elif record.error().code() == kafka.KafkaError._PARTITION_EOF:
@@ -140,9 +133,7 @@ class KafkaPlain(Flow):
 
     def fill(self, megabytes: float, size: int = 16_000) -> None:
         settings = {"enable.idempotence": True, "queue.buffering.max.kbytes": 32_768}
-        producer = self.client(
-            kafka.Producer, {"on_delivery": self.confirm, **settings}
-        )
+        producer = self.client(kafka.Producer, {"on_delivery": self.confirm, **settings})
         for _ in range(int(megabytes * 1e6 / size)):
             while len(producer) > 1000:
                 producer.poll(0.01)
@@ -195,9 +186,7 @@ class KafkaLoad(KafkaPlain):
     def time(self, error: Any, record: Any) -> None:
         self.confirm(error, record)
         if not error:
-            self.timings.append(
-                (time.monotonic(), record.partition(), record.latency())
-            )
+            self.timings.append((time.monotonic(), record.partition(), record.latency()))
 
     def write(self) -> None:
         # With the default backoffs, a pause would measure the client.
@@ -254,9 +243,7 @@ class Amqp(Flow):
                 if method:
                     # AMQP has no positions, so a flagged redelivery repeats the first.
                     is_new = not method.redelivered
-                    known = (
-                        it for it in reversed(self.deliveries) if it[0] == int(body)
-                    )
+                    known = (it for it in reversed(self.deliveries) if it[0] == int(body))
                     new = int(body), len(self.deliveries)
                     self.deliveries.append(new if is_new else next(known, new))
                     channel.basic_ack(method.delivery_tag)
@@ -308,9 +295,7 @@ class Sqs(Flow):
             for it in messages:
                 self.deliveries.append((int(it["Body"]), it["MessageId"]))
             for it in messages:
-                client.delete_message(
-                    QueueUrl=self.url, ReceiptHandle=it["ReceiptHandle"]
-                )
+                client.delete_message(QueueUrl=self.url, ReceiptHandle=it["ReceiptHandle"])
 
 
 def progress(flows: Sequence[Flow], count: int = 5) -> None:

@@ -6,8 +6,6 @@ from argparse import Namespace
 from functools import partial
 from pathlib import Path
 
-from checks import equal, eventually, require
-
 from _cluster import TIMEOUT_S, Cluster
 from _flows import (
     Amqp,
@@ -20,6 +18,7 @@ from _flows import (
     running,
     sqs,
 )
+from checks import equal, eventually, require
 
 COPY_BYTES_PER_SECOND = 1_000_000
 
@@ -69,9 +68,7 @@ def check_growth(directory: Path, _: Namespace) -> None:
                 cluster.command(f"{flow.kind} move {flow.name} --to-shard=1")
             cluster.grow(5)
             shards = {it.name: cluster.shard_of(it.name) for it in flows}
-            require(
-                max(shards.values()) > 4, "growth", f"no new shard is used: {shards}"
-            )
+            require(max(shards.values()) > 4, "growth", f"no new shard is used: {shards}")
         account(flows)
 
 

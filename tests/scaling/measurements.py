@@ -9,19 +9,16 @@ from argparse import Namespace
 from collections.abc import Mapping
 from pathlib import Path
 
-from _processes import cpu_seconds
-from checks import equal
-
 from _cluster import Cluster, LimitedCluster
 from _flows import Amqp, Flow, KafkaLoad, account, progress, running
+from _processes import cpu_seconds
+from checks import equal
 
 
 def report(subject: str, ratio: float, target: float, at_least: bool = False) -> None:
     is_met = ratio >= target if at_least else ratio <= target
     bound = f"at {'least' if at_least else 'most'} {target}x"
-    print(
-        f"  {subject}: {ratio:.2f}x (target {bound}: {'met' if is_met else 'MISSED'})"
-    )
+    print(f"  {subject}: {ratio:.2f}x (target {bound}: {'met' if is_met else 'MISSED'})")
 
 
 def peak_mb(cluster: Cluster) -> float:
@@ -39,9 +36,7 @@ def cpu_shares(cluster: Cluster, seconds: float) -> dict[int, float]:
     pids = {node: [it.pid] for node, it in cluster.processes.items()}
     before = {node: cpu_seconds(it) for node, it in pids.items()}
     time.sleep(seconds)
-    return {
-        node: (cpu_seconds(it) - before[node]) / seconds for node, it in pids.items()
-    }
+    return {node: (cpu_seconds(it) - before[node]) / seconds for node, it in pids.items()}
 
 
 def longest_pause_ms(load: KafkaLoad, start: float) -> float:

@@ -50,9 +50,7 @@ def outcome(name: str, options: argparse.Namespace) -> str:
                     print(f"  {log.name}: {line[:300]}")
             if options.keep:
                 ignore = shutil.ignore_patterns("data")
-                shutil.copytree(
-                    directory, options.keep / name, ignore=ignore, dirs_exist_ok=True
-                )
+                shutil.copytree(directory, options.keep / name, ignore=ignore, dirs_exist_ok=True)
             return "failed"
     print(f"ok     {name} ({time.monotonic() - started:.0f} s)")
     return "passed"
@@ -65,9 +63,7 @@ def main() -> int:
         parser.add_argument(
             flag, type=int, default=default, metavar="N", help=f"{text} ({default})"
         )
-    parser.add_argument(
-        "--keep", type=Path, metavar="DIR", help="save the logs of failed checks"
-    )
+    parser.add_argument("--keep", type=Path, metavar="DIR", help="save the logs of failed checks")
     options = parser.parse_intermixed_args()
     for name in options.names:
         if not any(known.startswith(name) for known in CHECKS):

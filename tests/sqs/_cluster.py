@@ -67,9 +67,7 @@ class Queue:
 
     def __init__(self, **attributes: str) -> None:
         self.name = unique() + (".fifo" if "FifoQueue" in attributes else "")
-        self.url = sqs.create_queue(QueueName=self.name, Attributes=attributes)[
-            "QueueUrl"
-        ]
+        self.url = sqs.create_queue(QueueName=self.name, Attributes=attributes)["QueueUrl"]
         self.arn = self.attributes("QueueArn")["QueueArn"]
 
     def __getattr__(self, action: str) -> Any:

@@ -10,9 +10,7 @@ sns = client("sns")
 
 
 def subscribe(topic: str, queue: Queue, **attributes: str) -> Any:
-    made = sns.subscribe(
-        TopicArn=topic, Protocol="sqs", Endpoint=queue.arn, Attributes=attributes
-    )
+    made = sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=queue.arn, Attributes=attributes)
     return made["SubscriptionArn"]
 
 
@@ -21,9 +19,7 @@ def check_each_subscription_gets_its_messages_in_its_form() -> None:
     raw, wrapped = Queue(), Queue()
     costly = json.dumps({"price": [{"numeric": [">", 100]}]})
     subscribe(topic, raw, RawMessageDelivery="true", FilterPolicy=costly)
-    arn = subscribe(
-        topic, wrapped, FilterPolicy=costly, FilterPolicyScope="MessageBody"
-    )
+    arn = subscribe(topic, wrapped, FilterPolicy=costly, FilterPolicyScope="MessageBody")
     for price in ["5", "500"]:
         body, attributes = f'{{"price": {price}}}', {"price": text(price, "Number")}
         sent = sns.publish(
@@ -54,9 +50,7 @@ def check_the_life_of_a_subscription() -> None:
 
     def delivered() -> list[str]:
         for kind in "ab":
-            sns.publish(
-                TopicArn=topic, Message=kind, MessageAttributes={"kind": text(kind)}
-            )
+            sns.publish(TopicArn=topic, Message=kind, MessageAttributes={"kind": text(kind)})
         return bodies(queue.receive(VisibilityTimeout=600))
 
     topic, queue = sns.create_topic(Name=unique())["TopicArn"], Queue()
@@ -72,9 +66,7 @@ def check_the_life_of_a_subscription() -> None:
         change("FilterPolicy", '{"kind": [{"nonsense": 1}]}')
     assert delivered() == ["b"]
     [listed] = sns.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"]
-    assert listed in sns.get_paginator("list_subscriptions").paginate().search(
-        "Subscriptions"
-    )
+    assert listed in sns.get_paginator("list_subscriptions").paginate().search("Subscriptions")
     found = sns.get_subscription_attributes(SubscriptionArn=arn)["Attributes"]
     assert listed.items() < found.items() and found["Endpoint"] == queue.arn
     sns.unsubscribe(SubscriptionArn=arn)
@@ -85,12 +77,8 @@ def check_the_life_of_a_topic() -> None:
     name = unique()
     topic = sns.create_topic(Name=name, Attributes={"DisplayName": "News"})["TopicArn"]
     assert sns.create_topic(Name=name)["TopicArn"] == topic
-    assert topic in sns.get_paginator("list_topics").paginate().search(
-        "Topics[].TopicArn"
-    )
-    assert (
-        sns.get_topic_attributes(TopicArn=topic)["Attributes"]["DisplayName"] == "News"
-    )
+    assert topic in sns.get_paginator("list_topics").paginate().search("Topics[].TopicArn")
+    assert sns.get_topic_attributes(TopicArn=topic)["Attributes"]["DisplayName"] == "News"
     at_most(
         256 << 10,
         lambda n: sns.publish(TopicArn=topic, Message="a" * n),
@@ -126,9 +114,9 @@ def check_a_fifo_topic_numbers_and_deduplicates_its_messages() -> None:
     queue = Queue(FifoQueue="true")
     subscribe(topic, queue)
     numbers = [
-        sns.publish(
-            TopicArn=topic, Message="a", MessageGroupId=group, MessageDeduplicationId=id
-        )["SequenceNumber"]
+        sns.publish(TopicArn=topic, Message="a", MessageGroupId=group, MessageDeduplicationId=id)[
+            "SequenceNumber"
+        ]
         for group, id in [("g", "1"), ("g", "2"), ("h", "2")]
     ]
     assert numbers[0] < numbers[1]

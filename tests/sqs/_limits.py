@@ -17,9 +17,7 @@ def at_most(high: int, attempt: Callable[[int], object], code: str = INVALID) ->
     attempt(high)
 
 
-def between(
-    low: int, high: int, attempt: Callable[[int], object], code: str = INVALID
-) -> None:
+def between(low: int, high: int, attempt: Callable[[int], object], code: str = INVALID) -> None:
     with refused(code):
         attempt(low - 1)
     attempt(low)
@@ -131,9 +129,7 @@ def check_the_characters_of_xml() -> None:
 
 def check_limits_of_batches() -> None:
     def send(*entries: tuple[str, int], **more: Any) -> None:
-        sends = [
-            {"Id": name, "MessageBody": "a" * size} | more for name, size in entries
-        ]
+        sends = [{"Id": name, "MessageBody": "a" * size} | more for name, size in entries]
         assert len(queue.send_message_batch(Entries=sends)["Successful"]) == len(sends)
 
     queue = Queue()

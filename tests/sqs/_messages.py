@@ -30,9 +30,7 @@ def check_a_message_arrives_unchanged_with_its_digests() -> None:
     }
     trace = f"Root=1-5759e988-{'a' * 24};Parent={'b' * 16}"
     system = {"AWSTraceHeader": text(trace)}
-    sent = queue.send(
-        body, MessageAttributes=attributes, MessageSystemAttributes=system
-    )
+    sent = queue.send(body, MessageAttributes=attributes, MessageSystemAttributes=system)
     got = queue.next(VisibilityTimeout=0)
     assert (got["Body"], got["MessageAttributes"]) == (body, attributes), got
     assert got["MessageId"] == sent["MessageId"]
@@ -54,9 +52,7 @@ def check_visibility_and_old_handles() -> None:
     queue.send()
     first = queue.next(VisibilityTimeout=1)
     second = queue.next(VisibilityTimeout=600)
-    assert second["Attributes"] == first["Attributes"] | {
-        "ApproximateReceiveCount": "2"
-    }
+    assert second["Attributes"] == first["Attributes"] | {"ApproximateReceiveCount": "2"}
     assert "Messages" not in queue.receive_message()
     queue.hide(second, 0)
     queue.hide(second, 600)

@@ -16,19 +16,14 @@ def check_the_life_of_a_queue() -> None:
     queue = Queue(DelaySeconds="5")
     assert sqs.get_queue_url(QueueName=queue.name)["QueueUrl"] == queue.url
     for same in [{}, {"DelaySeconds": "5", "VisibilityTimeout": "30"}]:
-        assert (
-            sqs.create_queue(QueueName=queue.name, Attributes=same)["QueueUrl"]
-            == queue.url
-        )
+        assert sqs.create_queue(QueueName=queue.name, Attributes=same)["QueueUrl"] == queue.url
     with refused("QueueAlreadyExists", "attribute DelaySeconds"):
         sqs.create_queue(QueueName=queue.name, Attributes={"DelaySeconds": "6"})
     queue.delete_queue()
     try:
         queue.send()
     except sqs.exceptions.QueueDoesNotExist as error:
-        assert (
-            error.response["Error"]["Code"] == "AWS.SimpleQueueService.NonExistentQueue"
-        )
+        assert error.response["Error"]["Code"] == "AWS.SimpleQueueService.NonExistentQueue"
     else:
         raise AssertionError("it is still there")
 
@@ -55,9 +50,7 @@ def check_attributes() -> None:
     }, found
     new = {"FifoThroughputLimit": "perMessageGroupId", "KmsMasterKeyId": "key"}
     queue.set(**new)
-    assert (
-        new | {"SqsManagedSseEnabled": "false"}
-    ).items() < queue.attributes().items()
+    assert (new | {"SqsManagedSseEnabled": "false"}).items() < queue.attributes().items()
     with refused("InvalidAttributeValue", "Modifying queue type"):
         queue.set(FifoQueue="false")
     with refused("InvalidAttributeName", "Unknown Attribute FifoQueue."):
@@ -169,9 +162,7 @@ def check_a_move_task_can_be_cancelled() -> None:
         "DestinationArn": Queue(RedrivePolicy=redrive(dead, 1)).arn,
     }
     for _ in range(10):
-        dead.send_message_batch(
-            Entries=[{"Id": n, "MessageBody": n} for n in "0123456789"]
-        )
+        dead.send_message_batch(Entries=[{"Id": n, "MessageBody": n} for n in "0123456789"])
     started = sqs.start_message_move_task(**ends, MaxNumberOfMessagesPerSecond=1)
     with refused(INVALID, "already a task running"):
         sqs.start_message_move_task(**ends)

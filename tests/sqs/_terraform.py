@@ -57,9 +57,7 @@ def check_topic_tags() -> None:
     with refused("InvalidParameter", "different tags"):
         sns.create_topic(Name=name, Tags=tags(b="2"))
     with refused("TagLimitExceeded"):
-        sns.tag_resource(
-            ResourceArn=topic, Tags=tags(**{f"k{n}": "" for n in range(49)})
-        )
+        sns.tag_resource(ResourceArn=topic, Tags=tags(**{f"k{n}": "" for n in range(49)}))
     sns.delete_topic(TopicArn=topic)
     with refused("ResourceNotFound"):
         sns.list_tags_for_resource(ResourceArn=topic)
@@ -68,9 +66,7 @@ def check_topic_tags() -> None:
 def check_a_topic_policy_applies_until_the_default_is_restored() -> None:
     topic = sns.create_topic(Name=unique())["TopicArn"]
     default = json.loads(attributes(topic)["Policy"])
-    sns.add_permission(
-        TopicArn=topic, Label="a", AWSAccountId=["1" * 12], ActionName=["Publish"]
-    )
+    sns.add_permission(TopicArn=topic, Label="a", AWSAccountId=["1" * 12], ActionName=["Publish"])
     assert json.loads(attributes(topic)["Policy"])["Statement"][1]["Sid"] == "a"
     sns.remove_permission(TopicArn=topic, Label="a")
     assert json.loads(attributes(topic)["Policy"]) == default
@@ -112,9 +108,7 @@ def check_a_subscription_changes_in_place() -> None:
 
     topic = sns.create_topic(Name=unique())["TopicArn"]
     redrive = {"deadLetterTargetArn": Queue().arn}
-    arn = subscribe(
-        topic, Queue(), FilterPolicy='{"a": [1]}', RedrivePolicy=json.dumps(redrive)
-    )
+    arn = subscribe(topic, Queue(), FilterPolicy='{"a": [1]}', RedrivePolicy=json.dumps(redrive))
     assert json.loads(found()["RedrivePolicy"]) == redrive
     sns.set_subscription_attributes(SubscriptionArn=arn, AttributeName="RedrivePolicy")
     sns.set_subscription_attributes(

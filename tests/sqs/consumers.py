@@ -75,9 +75,7 @@ def check_twenty_groups_keep_their_order_though_a_consumer_is_killed() -> None:
                 done[group].append(int(number))
                 if message["Attributes"]["ApproximateReceiveCount"] != "1":
                     repeated.append(message["Body"])
-                sqs.delete_message(
-                    QueueUrl=queue.url, ReceiptHandle=message["ReceiptHandle"]
-                )
+                sqs.delete_message(QueueUrl=queue.url, ReceiptHandle=message["ReceiptHandle"])
 
     queue, groups = fifo(VisibilityTimeout="600"), [f"g{n}" for n in range(20)]
     clients = [client("sqs", node) for node in range(3)]

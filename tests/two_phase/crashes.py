@@ -20,13 +20,13 @@ from collections.abc import Awaitable, Callable
 from unittest import mock
 
 import grpc
+import two_phase
+
 import kontiki
 from kontiki.v1 import queue_pb2 as queues
 from kontiki.v1 import transactions_pb2 as tx
 from kontiki.v1.queue_pb2_grpc import QueueStub
 from kontiki.v1.transactions_pb2_grpc import TransactionsStub
-
-import two_phase
 
 ORDER = "order-17"
 TIMEOUT_S = 120
@@ -119,9 +119,7 @@ def kill_the_writer(create: Callable[[], Shop], steps: list[str]) -> None:
         shop.check_recovery("COMMIT" in done, done)
 
 
-def kill_the_recovery(
-    create: Callable[[], Shop], writer_at: int, commits: bool
-) -> None:
+def kill_the_recovery(create: Callable[[], Shop], writer_at: int, commits: bool) -> None:
     shop = create()
     shop.crash(writer_at, ORDER)
     steps = shop.crash(-1)

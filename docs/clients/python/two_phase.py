@@ -19,9 +19,7 @@ CREATE TABLE IF NOT EXISTS decisions (id TEXT PRIMARY KEY, committed INTEGER NOT
 """
 
 
-def place(
-    db: sqlite3.Connection, client: kontiki.Client, queue: str, name: str
-) -> None:
+def place(db: sqlite3.Connection, client: kontiki.Client, queue: str, name: str) -> None:
     prepared = client.unit().send(queue, name).key(f"{queue}/{name}").prepare()
     if prepared.duplicate:
         return  # An earlier run has placed this order.
@@ -51,9 +49,7 @@ def recover(db: sqlite3.Connection, client: kontiki.Client, queue: str) -> None:
                 pass  # An open unit may have timed out since it was listed.
 
 
-def run(
-    db: sqlite3.Connection, client: kontiki.Client, queue: str, *names: str
-) -> None:
+def run(db: sqlite3.Connection, client: kontiki.Client, queue: str, *names: str) -> None:
     recover(db, client, queue)
     for name in names:
         place(db, client, queue, name)
