@@ -8,6 +8,13 @@
 #[path = "../../rust/tests/released/checks.rs"]
 mod checks;
 
+// Its examples are the same as those of `df33928`.
+#[rustfmt::skip]
+#[path = "released/efd938e"]
+mod efd938e {
+    mod api;
+}
+
 #[rustfmt::skip]
 #[path = "released/df33928"]
 mod df33928 {

@@ -11,6 +11,16 @@
 #[path = "released/checks.rs"]
 mod checks;
 
+// Its examples are the same as those of `df33928`.
+#[rustfmt::skip]
+#[path = "released/efd938e"]
+mod efd938e {
+    mod client;
+    mod codes;
+    mod latest;
+    mod messages;
+}
+
 #[rustfmt::skip]
 #[path = "released/df33928"]
 mod df33928 {

@@ -3,7 +3,8 @@
 
 use crate::{Mode, assets, views};
 
-const RELEASES: [&str; 1] = [include_str!("released/df33928.txt")];
+const RELEASES: [&str; 2] =
+    [include_str!("released/df33928.txt"), include_str!("released/efd938e.txt")];
 
 fn exists(line: &str) -> bool {
     let file = line.strip_prefix("GET ").and_then(assets::file);
