@@ -9,7 +9,7 @@
 name: kontiki
 
 x-node: &node
-  image: kontiki:0.1.0
+  image: kontiki:0.2.0
   build:
     context: ..
     dockerfile: deploy/Containerfile

@@ -23,7 +23,7 @@ panels:
   - title: Versions
     unit: short
     about: Number of nodes running each version. There should be only one version, except during an upgrade.
-    queries: {"{{version}}": 'count by (version) (kontiki_build_info{@})'}
+    queries: {"{{version}} {{commit}}": 'count by (version, commit) (kontiki_build_info{@})'}
     runbook: mixed-versions
   - title: CPU usage
     unit: short

@@ -148,7 +148,7 @@ groups:
           runbook_url: docs/runbooks/clock.md
 
       - alert: KontikiVersionsMixed
-        expr: count without (version) (count without (instance, pod, profile) (kontiki_build_info)) > 1
+        expr: count without (version, commit) (count without (instance, pod, profile) (kontiki_build_info)) > 1
         for: 1h
         labels: {severity: info}
         annotations:

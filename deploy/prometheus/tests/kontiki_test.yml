@@ -184,15 +184,21 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'kontiki_build_info{namespace="bad", instance="a", version="0.1.0"}', values: 1x70}
-      - {series: 'kontiki_build_info{namespace="bad", instance="b", version="0.2.0"}', values: 1x70}
-      - {series: 'kontiki_build_info{namespace="good", instance="a", version="0.2.0"}', values: 1x70}
-      - {series: 'kontiki_build_info{namespace="good", instance="b", version="0.2.0"}', values: 1x70}
+      - {series: 'kontiki_build_info{namespace="bad", instance="b", version="0.2.0", commit="aaa"}', values: 1x70}
+      - {series: 'kontiki_build_info{namespace="good", instance="a", version="0.2.0", commit="aaa"}', values: 1x70}
+      - {series: 'kontiki_build_info{namespace="good", instance="b", version="0.2.0", commit="aaa"}', values: 1x70}
+      - {series: 'kontiki_build_info{namespace="commits", instance="a", version="0.2.0", commit="aaa"}', values: 1x70}
+      - {series: 'kontiki_build_info{namespace="commits", instance="b", version="0.2.0", commit="bbb"}', values: 1x70}
     alert_rule_test:
       - {eval_time: 59m, alertname: KontikiVersionsMixed, exp_alerts: []}
       - eval_time: 60m
         alertname: KontikiVersionsMixed
         exp_alerts:
           - exp_labels: {severity: info, namespace: bad}
+            exp_annotations:
+              summary: Nodes are running 2 different versions
+              runbook_url: docs/runbooks/mixed-versions.md
+          - exp_labels: {severity: info, namespace: commits}
             exp_annotations:
               summary: Nodes are running 2 different versions
               runbook_url: docs/runbooks/mixed-versions.md

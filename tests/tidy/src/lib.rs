@@ -17,6 +17,7 @@
 //! | [`released`] | metrics and alerts keep their names; incompatible changes have a reason |
 //! | [`client`] | new public types of the Rust client can be extended later |
 //! | [`dependencies`] | allowed dependencies between crates |
+//! | [`versions`] | the binary, chart, image and Python package have one version |
 //!
 //! Anything that the compiler or clippy can check is left to them.
 
@@ -33,6 +34,7 @@ pub mod repository;
 pub mod size;
 pub mod source;
 pub mod style;
+pub mod versions;
 
 use std::fmt;
 use std::path::PathBuf;

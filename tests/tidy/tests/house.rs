@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use kontiki_tidy::repository::Repository;
 use kontiki_tidy::{
     client, code, contract, cycles, dependencies, errors, links, options, released, report, size,
-    style,
+    style, versions,
 };
 
 /// Shared by the tests, because parsing takes longer than most checks.
@@ -72,6 +72,11 @@ fn crates_have_only_allowed_dependencies() {
 }
 
 #[test]
+fn all_packages_have_the_version_of_the_workspace() {
+    report(versions::mismatches(&REPOSITORY.texts, env!("CARGO_PKG_VERSION")));
+}
+
+#[test]
 fn new_types_of_the_client_are_non_exhaustive() {
     let released = include_str!("../../../clients/rust/tests/released/2a7ad36/types.rs");
     report(client::exhaustive_types(&REPOSITORY.sources, released));
@@ -110,6 +115,8 @@ fn the_released_contract_metrics_and_alerts_still_exist() {
     for frozen in [
         include_str!("../released/df33928/kontiki.v1.txt"),
         include_str!("../released/df33928/monitoring.txt"),
+        include_str!("../released/efd938e/kontiki.v1.txt"),
+        include_str!("../released/efd938e/monitoring.txt"),
     ] {
         let (removed, _) = contract::compare(&frozen.lines().collect::<Vec<_>>(), &current);
         assert!(removed.is_empty(), "released, but now removed or changed: {removed:#?}");
