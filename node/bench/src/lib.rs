@@ -16,6 +16,7 @@ mod e2e;
 mod events;
 mod failover;
 mod growth;
+pub mod harness;
 #[cfg(feature = "kafka-bench")]
 mod kafka;
 mod messages;

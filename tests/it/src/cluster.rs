@@ -3,6 +3,7 @@
 use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 
+use kontiki_bench::harness::initial_members;
 use kontiki_proto::v1;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -66,18 +67,11 @@ impl Cluster {
         if let Some(archive) = &launch.data {
             scratch.unpack(archive);
         }
-        let mut specs: Vec<NodeSpec> =
-            (1..=count).map(|id| NodeSpec::new(id, scratch.path())).collect();
-        specs.iter_mut().for_each(|spec| spec.disk_bytes = launch.disk_bytes);
-        let members: Vec<String> =
-            specs.iter().map(|spec| format!("{}={}", spec.id, spec.peer)).collect();
-        let members = members.join(",");
-        let nodes = specs
-            .into_iter()
-            .map(|spec| Node::new(spec, &members, launch.config.as_deref()))
-            .collect();
-        let mut cluster = Self { nodes, launch, members, scratch, _permit: permit };
-        cluster.nodes.iter_mut().for_each(Node::start);
+        let spec = |id| NodeSpec::new(id, scratch.path()).expect("free ports");
+        let specs = Vec::from_iter((1..=count).map(spec));
+        let members = initial_members(&specs);
+        let mut cluster = Self { nodes: Vec::new(), launch, members, scratch, _permit: permit };
+        specs.into_iter().for_each(|spec| cluster.start_node(spec));
         cluster.wait_ready().await;
         cluster
     }
@@ -94,13 +88,16 @@ impl Cluster {
     /// Panics if the node is not ready within a minute.
     pub async fn add_node(&mut self) -> u32 {
         let id = self.nodes.iter().map(|node| node.spec.id).max().unwrap_or_default() + 1;
-        let mut spec = NodeSpec::new(id, self.scratch.path());
-        spec.disk_bytes = self.launch.disk_bytes;
-        let mut node = Node::new(spec, &self.members, self.launch.config.as_deref());
-        node.start();
-        node.wait_ready().await;
-        self.nodes.push(node);
+        self.start_node(NodeSpec::new(id, self.scratch.path()).expect("free ports"));
+        self.node(id).wait_ready().await;
         id
+    }
+
+    fn start_node(&mut self, spec: NodeSpec) {
+        let mut node = Node::new(spec, &self.members, self.launch.config.as_deref());
+        node.disk_bytes = self.launch.disk_bytes;
+        node.start();
+        self.nodes.push(node);
     }
 
     /// Waits until every node is ready.

@@ -95,7 +95,7 @@ impl MockCollector {
     /// # Panics
     /// Panics if no port is free.
     pub async fn start() -> Self {
-        let address = ports::free();
+        let address = ports::free().expect("free ports");
         let listener = TcpListener::bind(address).await.expect("the port is reserved");
         let collector = Self { address, spans: Arc::default() };
         let serving = collector.clone();

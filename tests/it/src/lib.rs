@@ -27,7 +27,6 @@ pub mod fixture;
 pub mod http;
 pub mod ledger;
 pub mod payload;
-pub mod ports;
 pub mod process;
 pub mod raw;
 pub mod reader;
@@ -39,6 +38,7 @@ pub mod writer;
 
 pub use api::{Api, CallError};
 pub use cluster::{Cluster, LaunchConfig};
+pub use kontiki_bench::harness::ports;
 pub use ledger::{Ledger, RecordCounts};
 pub use reader::read_all;
 pub use writer::{Writer, WriterOptions};

@@ -1,16 +1,15 @@
 //! One node of a test cluster: a `kontiki server` process that can be started, signaled and
 //! restarted.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom};
-use std::net::SocketAddrV4;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::Duration;
+use std::process::{Command, ExitStatus, Stdio};
 
+pub use kontiki_bench::harness::NodeSpec;
+use kontiki_bench::harness::{Process, log_tail};
 use rustix::process::{Pid, Resource, Rlimit, Signal};
 
-use crate::{http, ports, wait};
+use crate::{http, wait};
 
 /// An environment variable of [`own_binary`]. Its state machines panic on a command that contains
 /// the variable's value, such as a topic name, or the value of a small, uncompressed record.
@@ -51,56 +50,6 @@ pub fn key_file() -> Option<PathBuf> {
     std::env::var_os("TEST_ENCRYPTED").map(|_| path())
 }
 
-/// The settings of a node that stay the same across restarts.
-#[derive(Debug, Clone)]
-pub struct NodeSpec {
-    /// The node id, starting at 1.
-    pub id: u32,
-    /// The gRPC client address.
-    pub client: SocketAddrV4,
-    /// The address for connections from other nodes.
-    pub peer: SocketAddrV4,
-    /// The address of the HTTP endpoints.
-    pub http: SocketAddrV4,
-    /// The Kafka address.
-    pub kafka: SocketAddrV4,
-    /// The SQS address.
-    pub sqs: SocketAddrV4,
-    /// The AMQP address.
-    pub amqp: SocketAddrV4,
-    /// The address of the management API.
-    pub management: SocketAddrV4,
-    /// The data directory.
-    pub data: PathBuf,
-    /// The file that collects standard output and standard error across restarts.
-    pub log: PathBuf,
-    /// If set, a private tmpfs of this size is mounted at the data directory.
-    pub disk_bytes: Option<u64>,
-    /// If set, the node's hard `RLIMIT_NOFILE`. Otherwise it inherits the test's limit.
-    pub open_files_max: Option<u32>,
-}
-
-impl NodeSpec {
-    /// Creates a spec with newly reserved ports and with files under `directory`.
-    #[must_use]
-    pub fn new(id: u32, directory: &Path) -> Self {
-        Self {
-            id,
-            client: ports::free(),
-            peer: ports::free(),
-            http: ports::free(),
-            kafka: ports::free(),
-            sqs: ports::free(),
-            amqp: ports::free(),
-            management: ports::free(),
-            data: directory.join(format!("node-{id}")),
-            log: directory.join(format!("node-{id}.log")),
-            disk_bytes: None,
-            open_files_max: None,
-        }
-    }
-}
-
 /// A node and its process, if it has been started.
 #[derive(Debug)]
 pub struct Node {
@@ -108,8 +57,12 @@ pub struct Node {
     pub spec: NodeSpec,
     /// Additional environment variables for the next start.
     pub environment: Vec<(&'static str, String)>,
+    /// If set, a private tmpfs of this size is mounted at the data directory.
+    pub disk_bytes: Option<u64>,
+    /// If set, the node's hard `RLIMIT_NOFILE`. Otherwise it inherits the test's limit.
+    pub open_files_max: Option<u32>,
     arguments: Vec<String>,
-    child: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Node {
@@ -120,12 +73,6 @@ impl Node {
     #[must_use]
     pub fn new(spec: NodeSpec, members: &str, config: Option<&str>) -> Self {
         let mut arguments = vec![
-            "server".to_owned(),
-            format!("--node-id={}", spec.id),
-            format!("--data-dir={}", spec.data.display()),
-            format!("--client-listen={}", spec.client),
-            format!("--peer-listen={}", spec.peer),
-            format!("--http-listen={}", spec.http),
             format!("--kafka-listen={}", spec.kafka),
             format!("--sqs-listen={}", spec.sqs),
             format!("--amqp-listen={}", spec.amqp),
@@ -141,7 +88,8 @@ impl Node {
             fs::write(&path, config).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
             arguments.push(format!("--config={}", path.display()));
         }
-        Self { spec, environment: Vec::new(), arguments, child: None }
+        let (disk_bytes, open_files_max) = (None, None);
+        Self { spec, environment: Vec::new(), disk_bytes, open_files_max, arguments, process: None }
     }
 
     /// Starts the process without waiting for it to be ready.
@@ -149,17 +97,15 @@ impl Node {
     /// # Panics
     /// Panics if the process cannot be started or is already running.
     pub fn start(&mut self) {
-        assert!(self.child.is_none(), "node {} is already running", self.spec.id);
+        assert!(self.process.is_none(), "node {} is already running", self.spec.id);
         fs::create_dir_all(&self.spec.data).expect("the data directory can be created");
-        let log = OpenOptions::new().create(true).append(true).open(&self.spec.log);
-        let log = log.expect("the log can be opened");
         let has_fault = self.environment.iter().any(|(name, _)| *name == PANIC_ON);
         let program = if has_fault { own_binary() } else { binary() };
-        let mut command = match self.spec.disk_bytes {
+        let mut command = match self.disk_bytes {
             None => Command::new(program),
             Some(bytes) => on_small_disk(bytes, &self.spec.data, &program),
         };
-        if let Some(limit) = self.spec.open_files_max {
+        if let Some(limit) = self.open_files_max {
             let mut shell = Command::new("sh");
             shell.args(["-c", &format!("ulimit -n {limit} && exec \"$@\""), "sh"]);
             shell.arg(command.get_program()).args(command.get_args());
@@ -171,17 +117,14 @@ impl Node {
                 command.env_remove(name);
             }
         }
-        command.args(&self.arguments).envs(self.environment.iter().cloned());
-        command.stdin(Stdio::null());
-        command.stdout(log.try_clone().expect("the file descriptor can be duplicated")).stderr(log);
-        let child = command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}"));
-        self.child = Some(child);
+        command.args(self.spec.arguments()).args(&self.arguments);
+        command.envs(self.environment.iter().cloned());
+        self.process = Some(Process::spawn(&mut command, &self.spec.log).expect("the node starts"));
     }
 
     /// Whether the node's process exists. A process paused by a signal counts as running.
     pub fn is_running(&mut self) -> bool {
-        let Some(child) = &mut self.child else { return false };
-        matches!(child.try_wait(), Ok(None))
+        self.process.as_mut().is_some_and(|it| matches!(it.child.try_wait(), Ok(None)))
     }
 
     /// Returns the process id.
@@ -190,8 +133,7 @@ impl Node {
     /// Panics if the node has not been started.
     #[must_use]
     pub fn pid(&self) -> Pid {
-        let child = self.child.as_ref().expect("the node was started");
-        Pid::from_child(child)
+        Pid::from_child(&self.process.as_ref().expect("the node was started").child)
     }
 
     /// Sends a signal to the process.
@@ -204,10 +146,7 @@ impl Node {
 
     /// Kills the process with SIGKILL and waits for it to exit.
     pub fn kill(&mut self) {
-        let Some(mut child) = self.child.take() else { return };
-        // SIGKILL also terminates a process that is paused by SIGSTOP.
-        let _ = child.kill();
-        let _ = child.wait();
+        self.process = None;
     }
 
     /// Sends SIGTERM and waits for the process to exit.
@@ -217,7 +156,7 @@ impl Node {
     pub async fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         let status = self.wait_for_exit().await;
-        self.child = None;
+        self.process = None;
         status
     }
 
@@ -227,7 +166,7 @@ impl Node {
     /// Panics if the process does not exit within a minute.
     pub async fn wait_for_exit(&mut self) -> ExitStatus {
         let id = self.spec.id;
-        let child = self.child.as_mut().expect("the node was started");
+        let child = &mut self.process.as_mut().expect("the node was started").child;
         wait::until("the node to exit", move || {
             let status = child.try_wait().expect("the child's status can be read");
             async move { status.ok_or(format!("node {id} is still running")) }
@@ -249,41 +188,28 @@ impl Node {
     /// # Panics
     /// Panics with the end of the node's log if it exits or is not ready within a minute.
     pub async fn wait_ready(&mut self) {
-        let start = tokio::time::Instant::now();
-        loop {
-            let reason = match http::get(self.spec.http, "/readyz").await {
-                Ok((200, _)) => return,
-                Ok((status, body)) => format!("/readyz returned {status}: {body}"),
-                Err(reason) => reason,
-            };
-            let id = self.spec.id;
-            assert!(self.is_running(), "node {id} exited:\n{}", self.log_tail());
-            let waited = start.elapsed();
-            assert!(waited < wait::TIMEOUT, "node {id} not ready: {reason}\n{}", self.log_tail());
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let address = self.spec.http;
+        let probe = || async move {
+            match http::get(address, "/readyz").await? {
+                (200, _) => Ok(()),
+                (status, body) => Err(format!("/readyz returned {status}: {body}")),
+            }
+        };
+        let process = self.process.as_mut().expect("the node was started");
+        process.wait_ready(wait::TIMEOUT, probe).await.expect("the node becomes ready");
     }
 
     /// Returns the last 4 KiB of the node's log.
     #[must_use]
     pub fn log_tail(&self) -> String {
-        const BYTES_MAX: u64 = 4_096;
-        let read = || -> io::Result<String> {
-            let mut file = File::open(&self.spec.log)?;
-            let length = file.metadata()?.len();
-            file.seek(SeekFrom::Start(length.saturating_sub(BYTES_MAX)))?;
-            let mut end = Vec::new();
-            file.read_to_end(&mut end)?;
-            Ok(String::from_utf8_lossy(&end).into_owned())
-        };
-        read().unwrap_or_else(|e| format!("{}: {e}", self.spec.log.display()))
+        log_tail(&self.spec.log)
     }
 
     /// Returns a path through which the test can access the data directory. A private tmpfs is only
     /// reachable through `/proc/<pid>/root`.
     #[must_use]
     pub fn visible_data(&self) -> PathBuf {
-        match self.spec.disk_bytes {
+        match self.disk_bytes {
             None => self.spec.data.clone(),
             Some(_) => {
                 let pid = self.pid().as_raw_nonzero();
@@ -307,12 +233,6 @@ impl Node {
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
 /// Returns a command that runs `program` with a tmpfs of `bytes` mounted at `data`, in a private
 /// mount namespace. It needs no privileges if user namespaces are enabled.
 #[must_use]
@@ -324,7 +244,7 @@ pub fn on_small_disk(bytes: u64, data: &Path, program: &Path) -> Command {
     command
 }
 
-/// Whether this machine supports [`NodeSpec::disk_bytes`].
+/// Whether this machine supports [`Node::disk_bytes`].
 #[must_use]
 pub fn supports_small_disks() -> bool {
     let mut command = on_small_disk(1 << 20, &std::env::temp_dir(), Path::new("true"));

@@ -70,7 +70,7 @@ impl MockS3 {
     /// # Panics
     /// Panics if no port is free.
     pub async fn start() -> Self {
-        let address = ports::free();
+        let address = ports::free().expect("free ports");
         let listener = TcpListener::bind(address).await.expect("the port is reserved");
         let shared = Shared {
             objects: Mutex::default(),

@@ -12,7 +12,7 @@ use std::{env, fs};
 use anyhow::{Context as _, ensure};
 
 use super::{EVENT_TYPE, STREAMS};
-use crate::cluster::free_ports;
+use crate::harness::ports::free_ports;
 use crate::peers::children::Children;
 use crate::produce::random_bytes;
 

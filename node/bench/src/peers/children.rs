@@ -2,25 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process_group};
+
+use crate::harness::Process;
 
 /// Used to make the kernel kill a child when its parent exits for any reason.
 const SETPRIV: &str = "/usr/bin/setpriv";
-/// Number of bytes shown from the end of a failed process's log.
-const LOG_TAIL_BYTES: usize = 4_000;
 
 /// Running processes by name, and their directory. Dropping this value kills the processes and,
 /// unless `KONTIKI_BENCH_KEEP` is set, removes the directory.
 #[derive(Debug)]
 pub struct Children {
     directory: PathBuf,
-    running: BTreeMap<String, Child>,
+    running: BTreeMap<String, Process>,
 }
 
 impl Children {
@@ -53,7 +52,6 @@ impl Children {
         program: &Path,
         prepare: impl FnOnce(&mut Command),
     ) -> anyhow::Result<()> {
-        let log = fs::File::create(self.log_path(name))?;
         let mut command = if Path::new(SETPRIV).exists() {
             let mut command = Command::new(SETPRIV);
             command.args(["--pdeathsig", "KILL", "--"]).arg(program);
@@ -62,17 +60,15 @@ impl Children {
             Command::new(program)
         };
         prepare(&mut command);
-        command.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child =
-            command.spawn().with_context(|| format!("failed to start {}", program.display()))?;
-        self.running.insert(name.to_owned(), child);
+        let process = Process::spawn(command.process_group(0), &self.log_path(name))?;
+        self.running.insert(name.to_owned(), process);
         Ok(())
     }
 
     /// Returns the ids of the running processes.
     #[must_use]
     pub fn pids(&self) -> Vec<u32> {
-        self.running.values().map(Child::id).collect()
+        self.running.values().map(|process| process.child.id()).collect()
     }
 
     /// Checks that all processes are still running.
@@ -80,32 +76,21 @@ impl Children {
     /// # Errors
     /// Fails with the end of its log if a process has exited.
     pub fn check(&mut self) -> anyhow::Result<()> {
-        let mut exited = None;
-        for (name, child) in &mut self.running {
-            if let Some(status) = child.try_wait()? {
-                exited = Some((name.clone(), status));
-            }
-        }
-        let Some((name, status)) = exited else { return Ok(()) };
-        bail!("{name} exited with {status}:\n{}", self.log_tail(&name));
+        self.running.values_mut().try_for_each(Process::check)
     }
 
-    /// Returns the end of a process's log.
-    #[must_use]
-    pub fn log_tail(&self, name: &str) -> String {
-        let text = fs::read(self.log_path(name)).unwrap_or_default();
-        let from = text.len().saturating_sub(LOG_TAIL_BYTES);
-        String::from_utf8_lossy(&text[from..]).into_owned()
+    /// Returns the process with this name.
+    pub(crate) fn process(&mut self, name: &str) -> anyhow::Result<&mut Process> {
+        self.running.get_mut(name).with_context(|| format!("process {name} does not exist"))
     }
 
     /// Kills a process and its descendants with SIGKILL.
     ///
     /// # Errors
-    /// Fails if no process has this name, or if it cannot be killed.
+    /// Fails if no process has this name.
     pub fn kill(&mut self, name: &str) -> anyhow::Result<()> {
-        let child = self.running.remove(name);
-        let child = child.with_context(|| format!("process {name} does not exist"))?;
-        kill_and_wait(child).with_context(|| format!("failed to kill {name}"))
+        let process = self.running.remove(name);
+        process.map(kill_group).with_context(|| format!("process {name} does not exist"))
     }
 
     fn log_path(&self, name: &str) -> PathBuf {
@@ -120,21 +105,14 @@ pub(crate) fn find_in_path(program: &str) -> Option<PathBuf> {
 }
 
 /// Kills a child with its process group, and waits for it.
-fn kill_and_wait(mut child: Child) -> io::Result<()> {
-    if let Some(group) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
-        // The group may be empty if the process has exited already.
-        let _ = kill_process_group(group, Signal::KILL);
-    }
-    child.wait()?;
-    Ok(())
+fn kill_group(process: Process) {
+    // The group may be empty if the process has exited already.
+    let _ = kill_process_group(Pid::from_child(&process.child), Signal::KILL);
 }
 
 impl Drop for Children {
     fn drop(&mut self) {
-        for child in std::mem::take(&mut self.running).into_values() {
-            // The process may have exited already.
-            let _ = kill_and_wait(child);
-        }
+        std::mem::take(&mut self.running).into_values().for_each(kill_group);
         if std::env::var_os("KONTIKI_BENCH_KEEP").is_none() {
             let _ = fs::remove_dir_all(&self.directory);
         }
@@ -144,6 +122,7 @@ impl Drop for Children {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::harness::log_tail;
     use crate::stats::ResourceUsage;
 
     fn start_sleeper(children: &mut Children) {
@@ -160,7 +139,7 @@ mod tests {
             Children::new_in(&std::env::temp_dir(), "go").expect("temporary directory is writable");
         start_sleeper(&mut children);
         // Wait until the process prints something. Before that, it may report no resident memory.
-        while !children.log_tail("one").contains("hello") {
+        while !log_tail(&children.log_path("one")).contains("hello") {
             children.check().expect("process is running");
             std::thread::yield_now();
         }

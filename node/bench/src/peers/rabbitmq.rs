@@ -8,9 +8,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tokio::time::Instant;
 
-use crate::cluster::free_ports;
+use crate::harness::ports::free_ports;
 use crate::peers::children::{Children, find_in_path};
 use crate::peers::config::{self, Ports};
 
@@ -67,7 +66,8 @@ impl RabbitMq {
             environments.push(environment);
         }
         for (index, node_ports) in ports.iter().enumerate() {
-            wait_until_listening(&mut children, &name(index), node_ports.client).await?;
+            let connect = || tokio::net::TcpStream::connect(("127.0.0.1", node_ports.client));
+            children.process(&name(index))?.wait_ready(READY_TIMEOUT, connect).await?;
         }
         // A node accepts connections before the other nodes have joined, so wait for all of them.
         let output = tokio::process::Command::new(server.with_file_name("rabbitmqctl"))
@@ -96,20 +96,4 @@ fn search_path(server: &Path) -> anyhow::Result<OsString> {
 /// Returns the process name of the node with this index.
 pub fn name(index: usize) -> String {
     format!("rabbitmq-{}", index + 1)
-}
-
-/// Waits until a process listens on its port.
-async fn wait_until_listening(
-    children: &mut Children,
-    name: &str,
-    port: u16,
-) -> anyhow::Result<()> {
-    let started = Instant::now();
-    while tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_err() {
-        children.check()?;
-        let log = || children.log_tail(name);
-        anyhow::ensure!(started.elapsed() < READY_TIMEOUT, "{name} is not ready:\n{}", log());
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    Ok(())
 }

@@ -119,7 +119,10 @@ fn mount_small_disk(at: &Path) -> (Child, PathBuf) {
 pub async fn deletions_free_a_completely_full_disk() {
     let scratch = ScratchDir::new("delete-full");
     let (mut mount, disk) = mount_small_disk(&scratch.path().join("disk"));
-    let spec = NodeSpec { data: disk.join("data"), ..NodeSpec::new(1, scratch.path()) };
+    let spec = NodeSpec {
+        data: disk.join("data"),
+        ..NodeSpec::new(1, scratch.path()).expect("free ports")
+    };
     let (client, reserve) = (spec.client.to_string(), spec.data.join("rows/reserve.space"));
     let config = SMALL_DISK.replace("[raft]\n", "[raft]\nlog_keep_ms = 100\n");
     let members = format!("1={}", spec.peer);

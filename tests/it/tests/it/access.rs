@@ -179,7 +179,7 @@ async fn disabled_user_loses_access_immediately() {
 async fn dev_tls_flag_encrypts_the_cluster() {
     let scratch = ScratchDir::new("encrypted");
     let data = scratch.path().display().to_string();
-    let base = ports::block(30).port();
+    let base = ports::block(30).expect("free ports").port();
     let log = std::fs::File::create(scratch.path().join("dev.log")).unwrap();
     let mut dev = Command::new(binary());
     dev.args(["dev", "--tls", "--data-dir", &data, "--base-port", &base.to_string()]).stdout(log);

@@ -117,7 +117,7 @@ async fn only_operator_can_reassign_node_id() {
     let mut cluster = Cluster::launch("displaced", 3, launch()).await;
     let directory = cluster.directory().join("other");
     std::fs::create_dir(&directory).expect("the directory can be created");
-    let spec = NodeSpec::new(3, &directory);
+    let spec = NodeSpec::new(3, &directory).expect("free ports");
     let members = format!("1={},3={}", cluster.node(1).spec.peer, spec.peer);
     let mut other = Node::new(spec.clone(), &members, None);
     other.start();

@@ -6,7 +6,7 @@ use kontiki_proto::v1::MetadataRequest;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metadata_returns_advertised_address_of_listener() {
-    let outside = ports::free();
+    let outside = ports::free().expect("free ports");
     let config =
         format!("[listen.outside]\naddress = \"{outside}\"\nadvertise = \"example.com:31000\"\n");
     let launch = LaunchConfig { config: Some(config), ..LaunchConfig::default() };

@@ -245,7 +245,7 @@ async fn node_moved_to_another_cluster_does_not_return_to_the_former_one() {
     let directory = cluster.directory().join("other");
     std::fs::create_dir(&directory).unwrap();
     // The other cluster rejects node 4, because its only member has the same id.
-    let spec = NodeSpec::new(4, &directory);
+    let spec = NodeSpec::new(4, &directory).expect("free ports");
     let other_address = spec.peer;
     let mut other = Node::new(spec, &format!("4={other_address}"), None);
     other.start();

@@ -65,7 +65,7 @@ async fn idle_connections_do_not_exhaust_file_descriptors_of_storage() {
     let mut cluster = Cluster::launch("descriptors", 1, launch()).await;
     let node = cluster.node(1);
     node.kill();
-    node.spec.open_files_max = Some(LIMIT);
+    node.open_files_max = Some(LIMIT);
     node.start();
     node.wait_ready().await;
     let (kafka, segments) = (node.spec.kafka, node.spec.data.join("segments"));

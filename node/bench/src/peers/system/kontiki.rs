@@ -12,10 +12,8 @@ use kontiki_client::{
 
 use super::amqp::AmqpNodes;
 use super::timestamp;
-use tokio::time::Instant;
-
 use super::{Kind, Producer, Purpose, READY_TIMEOUT, RECEIVE_WAIT, Reader, Sender, System, Worker};
-use crate::cluster::free_ports;
+use crate::harness::{NodeSpec, initial_members};
 use crate::peers::args::RunSettings;
 use crate::peers::children::Children;
 
@@ -30,46 +28,40 @@ impl Kontiki {
     /// Starts the nodes and waits until a topic can be created.
     pub async fn start(settings: &RunSettings) -> anyhow::Result<Self> {
         let mut children = Children::new_in(&settings.dir, "kontiki")?;
-        let ports = free_ports(4 * settings.nodes as usize)?;
-        let members: Vec<String> = (1..)
-            .zip(ports.chunks(4))
-            .map(|(id, node_ports)| format!("{id}=127.0.0.1:{}", node_ports[1]))
-            .collect();
-        for (id, node_ports) in (1..).zip(ports.chunks(4)) {
-            let data = children.directory().join(format!("node-{id}"));
-            children.start(&node(id), &settings.kontiki, |command| {
+        let specs = (1..=settings.nodes).map(|id| NodeSpec::new(id, children.directory()));
+        let specs = specs.collect::<anyhow::Result<Vec<_>>>()?;
+        for spec in &specs {
+            children.start(&node(spec.id), &settings.kontiki, |command| {
                 command
-                    .arg("server")
-                    .args(["--node-id", &id.to_string()])
-                    .arg("--data-dir")
-                    .arg(data)
-                    .args(["--client-listen", &format!("127.0.0.1:{}", node_ports[0])])
-                    .args(["--peer-listen", &format!("127.0.0.1:{}", node_ports[1])])
-                    .args(["--http-listen", &format!("127.0.0.1:{}", node_ports[2])])
-                    .args(["--amqp-listen", &format!("127.0.0.1:{}", node_ports[3])])
-                    .args(["--initial-members", &members.join(",")])
+                    .args(spec.arguments())
+                    .args(["--amqp-listen", &spec.amqp.to_string()])
+                    .args(["--initial-members", &initial_members(&specs)])
                     .args(["--parent-pid", &std::process::id().to_string()]);
                 if let Some(config) = &settings.config {
                     command.arg("--config").arg(config);
                 }
             })?;
         }
-        let bootstrap =
-            ports.chunks(4).map(|node_ports| format!("127.0.0.1:{}", node_ports[0])).collect();
+        let bootstrap = specs.iter().map(|spec| spec.client.to_string()).collect();
         let client = Client::new(Options { bootstrap, ..Default::default() })?;
-        let amqp_ports = ports.chunks(4).map(|node_ports| node_ports[3]).collect();
-        let mut cluster = Self { children, client, amqp_ports };
-        let started = Instant::now();
-        while let Err(error) = cluster.create("ready", Kind::Log).await {
-            cluster.children.check()?;
-            anyhow::ensure!(
-                started.elapsed() < READY_TIMEOUT,
-                "Kontiki cluster is not ready: {error}"
-            );
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        Ok(cluster)
+        let amqp_ports = specs.iter().map(|spec| spec.amqp.port()).collect();
+        let create = || create_topic(&client, "ready");
+        let ready = children.process(&node(1))?.wait_ready(READY_TIMEOUT, create).await;
+        // If another node has exited, its log has the cause.
+        children.check().and(ready)?;
+        Ok(Self { children, client, amqp_ports })
     }
+}
+
+async fn create_topic(client: &Client, name: &str) -> anyhow::Result<()> {
+    let request = v1::CreateTopicRequest {
+        topic: name.to_owned(),
+        partitions: 1,
+        if_not_exists: true,
+        ..Default::default()
+    };
+    client.admin().create_topic(request).await?;
+    Ok(())
 }
 
 fn node(id: u32) -> String {
@@ -88,15 +80,7 @@ impl System for Kontiki {
 
     async fn create(&mut self, name: &str, kind: Kind) -> anyhow::Result<()> {
         match kind {
-            Kind::Log => {
-                let request = v1::CreateTopicRequest {
-                    topic: name.to_owned(),
-                    partitions: 1,
-                    if_not_exists: true,
-                    ..Default::default()
-                };
-                self.client.admin().create_topic(request).await?;
-            }
+            Kind::Log => create_topic(&self.client, name).await?,
             Kind::Queue => {
                 let queue = name.to_owned();
                 let request = v1::CreateQueueRequest { queue, ..Default::default() };

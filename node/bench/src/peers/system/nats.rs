@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::{Kind, Producer, Purpose, READY_TIMEOUT, RECEIVE_WAIT, Reader, System, Worker};
 use super::{next_batch, timestamp};
-use crate::cluster::free_ports;
+use crate::harness::ports::free_ports;
 use crate::peers::args::RunSettings;
 use crate::peers::children::Children;
 use crate::peers::config::{self, Ports};
@@ -60,17 +60,8 @@ impl Nats {
             })?;
         }
         let started = Instant::now();
-        let admin = loop {
-            children.check()?;
-            match connect(ports[0]).await {
-                Ok(client) => break context(client),
-                Err(error) => anyhow::ensure!(
-                    started.elapsed() < READY_TIMEOUT,
-                    "failed to connect to NATS: {error}"
-                ),
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        };
+        let first = children.process(&name(0))?;
+        let admin = context(first.wait_ready(READY_TIMEOUT, || connect(ports[0])).await?);
         let mut nats = Self { children, ports, admin, leader: 0 };
         while let Err(error) = nats.create("ready", Kind::Log).await {
             nats.children.check()?;

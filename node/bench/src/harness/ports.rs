@@ -25,21 +25,24 @@ const RESERVATIONS_MAX: usize = 256;
 
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
-/// Returns an unused port, reserved against other tests.
+/// Returns an unused port, reserved against other tests and benchmarks.
 ///
-/// # Panics
-/// Panics if no port is free.
-#[must_use]
-pub fn free() -> SocketAddrV4 {
+/// # Errors
+/// No port is free.
+pub fn free() -> anyhow::Result<SocketAddrV4> {
     block(1)
+}
+
+/// Returns the numbers of `count` reserved ports.
+pub(crate) fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
+    (0..count).map(|_| Ok(free()?.port())).collect()
 }
 
 /// Reserves `length` consecutive unused ports and returns the first.
 ///
-/// # Panics
-/// Panics if no such range is free.
-#[must_use]
-pub fn block(length: u16) -> SocketAddrV4 {
+/// # Errors
+/// No such range is free.
+pub fn block(length: u16) -> anyhow::Result<SocketAddrV4> {
     // Derive the start from the process id, so that concurrent processes rarely try the same ports.
     let start = u16::try_from(std::process::id() % u32::from(COUNT)).expect("below COUNT");
     let address = |port| SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
@@ -53,10 +56,10 @@ pub fn block(length: u16) -> SocketAddrV4 {
             reservations.extend(sockets);
             let oldest = reservations.len().saturating_sub(RESERVATIONS_MAX);
             reservations.drain(..oldest);
-            return address(first);
+            return Ok(address(first));
         }
     }
-    panic!("none of the ports {FIRST}..{} is free on 127.0.0.1", FIRST + COUNT);
+    anyhow::bail!("none of the ports {FIRST}..{} is free on 127.0.0.1", FIRST + COUNT);
 }
 
 fn reserve(address: SocketAddrV4) -> Option<UdpSocket> {
