@@ -1519,22 +1519,8 @@ pub mod raft_client {
             tonic::Response<super::ReadPayloadResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Raft/ReadPayload",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Raft", "ReadPayload"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::read_payload.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Reports the state of a replica, and reads its record batches, for a caller that has lost rows
         /// and finds no leader. From feature level 9 on.
@@ -1545,23 +1531,18 @@ pub mod raft_client {
             tonic::Response<super::InspectReplicaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Raft/InspectReplica",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Raft", "InspectReplica"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::inspect_replica.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const read_payload: Method<super::super::ReadPayloadRequest, super::super::ReadPayloadResponse> =
+            Method::new("/kontiki.node.v1.Raft/ReadPayload");
+        pub const inspect_replica: Method<super::super::InspectReplicaRequest, super::super::InspectReplicaResponse> =
+            Method::new("/kontiki.node.v1.Raft/InspectReplica");
     }
 }
 /// Generated server implementations.
@@ -1697,6 +1678,14 @@ pub mod raft_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.node.v1.Raft/Link" => {
                     #[allow(non_camel_case_types)]
@@ -1836,92 +1825,20 @@ pub mod raft_server {
                     Box::pin(fut)
                 }
                 "/kontiki.node.v1.Raft/ReadPayload" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadPayloadSvc<T: Raft>(pub Arc<T>);
-                    impl<T: Raft> tonic::server::UnaryService<super::ReadPayloadRequest>
-                    for ReadPayloadSvc<T> {
-                        type Response = super::ReadPayloadResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadPayloadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::read_payload(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadPayloadSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReadPayloadRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Raft>::read_payload(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Raft/InspectReplica" => {
-                    #[allow(non_camel_case_types)]
-                    struct InspectReplicaSvc<T: Raft>(pub Arc<T>);
-                    impl<
-                        T: Raft,
-                    > tonic::server::UnaryService<super::InspectReplicaRequest>
-                    for InspectReplicaSvc<T> {
-                        type Response = super::InspectReplicaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InspectReplicaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Raft>::inspect_replica(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InspectReplicaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::InspectReplicaRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Raft>::inspect_replica(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -2052,87 +1969,32 @@ pub mod peer_client {
             tonic::Response<super::IdentifyResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/Identify",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Identify"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::identify.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Enrolls the receiving node as an initial member of a new cluster.
         pub async fn found(
             &mut self,
             request: impl tonic::IntoRequest<super::FoundRequest>,
         ) -> std::result::Result<tonic::Response<super::FoundResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/Found",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Found"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::found.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Requests that a node without data be admitted or readmitted to the cluster.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/Join",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Peer", "Join"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::join.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Instructs a node without data to join a cluster.
         pub async fn invite(
             &mut self,
             request: impl tonic::IntoRequest<super::InviteRequest>,
         ) -> std::result::Result<tonic::Response<super::InviteResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/Invite",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Invite"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::invite.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Proposes a command on the shard's leader.
         pub async fn propose(
@@ -2142,22 +2004,8 @@ pub mod peer_client {
             tonic::Response<super::ProposeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/Propose",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Propose"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::propose.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Proposes commands over one stream. Responses are sent in completion order.
         pub async fn propose_stream(
@@ -2189,21 +2037,8 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ReadRequest>,
         ) -> std::result::Result<tonic::Response<super::ReadResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/Read",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Peer", "Read"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::read.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Confirms a shard's leadership and returns the leader's applied index. A replica that has
         /// reached this index can serve an up-to-date read.
@@ -2214,22 +2049,8 @@ pub mod peer_client {
             tonic::Response<super::BarrierResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/Barrier",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Barrier"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::barrier.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Transfers a shard's leadership, or adds a non-voting replica to the catalog. Sent to the
         /// leader.
@@ -2240,44 +2061,16 @@ pub mod peer_client {
             tonic::Response<super::ControlShardResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/ControlShard",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "ControlShard"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::control_shard.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns the state of a node's replicas and disk.
         pub async fn status(
             &mut self,
             request: impl tonic::IntoRequest<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/Status",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Status"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::status.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists the active subscriptions of a node's clients.
         pub async fn subscriptions(
@@ -2287,22 +2080,8 @@ pub mod peer_client {
             tonic::Response<super::SubscriptionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/Subscriptions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Subscriptions"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::subscriptions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Forwards a reply (request/reply messaging) to a caller that is connected to the receiver.
         pub async fn pass_reply(
@@ -2312,44 +2091,16 @@ pub mod peer_client {
             tonic::Response<super::PassReplyResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/PassReply",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "PassReply"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::pass_reply.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Asks another node about its client connections, on behalf of the RabbitMQ management API.
         pub async fn ask_gateway(
             &mut self,
             request: impl tonic::IntoRequest<super::GatewayMessage>,
         ) -> std::result::Result<tonic::Response<super::GatewayMessage>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/AskGateway",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "AskGateway"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::ask_gateway.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists the receiver's client connections of all protocols.
         pub async fn list_connections(
@@ -2359,22 +2110,8 @@ pub mod peer_client {
             tonic::Response<super::ConnectionReport>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/ListConnections",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "ListConnections"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_connections.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Closes one of the receiver's client connections.
         pub async fn close_connection(
@@ -2384,44 +2121,16 @@ pub mod peer_client {
             tonic::Response<super::CloseConnectionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/CloseConnection",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "CloseConnection"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::close_connection.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Reports the sender's disk state, such as low free space, and returns that of the receiver.
         pub async fn exchange_disk_state(
             &mut self,
             request: impl tonic::IntoRequest<super::DiskState>,
         ) -> std::result::Result<tonic::Response<super::DiskState>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/ExchangeDiskState",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "ExchangeDiskState"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::exchange_disk_state.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Pauses commands on shards that the receiver leads, and takes a copy of each for a backup.
         pub async fn hold_shards(
@@ -2431,22 +2140,8 @@ pub mod peer_client {
             tonic::Response<super::HoldShardsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/HoldShards",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "HoldShards"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::hold_shards.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Resumes the shards that were paused for a backup. The backup is consistent if no node reports a
         /// failure.
@@ -2457,22 +2152,8 @@ pub mod peer_client {
             tonic::Response<super::ReleaseShardsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/ReleaseShards",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "ReleaseShards"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::release_shards.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Renews or deletes the shard copies of a backup.
         pub async fn keep_copies(
@@ -2482,22 +2163,8 @@ pub mod peer_client {
             tonic::Response<super::KeepCopiesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/KeepCopies",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "KeepCopies"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::keep_copies.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streams the backup copy of one shard.
         pub async fn read_copy(
@@ -2557,23 +2224,52 @@ pub mod peer_client {
             tonic::Response<super::HistoryResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.node.v1.Peer/History",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "History"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::history.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const identify: Method<super::super::IdentifyRequest, super::super::IdentifyResponse> =
+            Method::new("/kontiki.node.v1.Peer/Identify");
+        pub const found: Method<super::super::FoundRequest, super::super::FoundResponse> =
+            Method::new("/kontiki.node.v1.Peer/Found");
+        pub const join: Method<super::super::JoinRequest, super::super::JoinResponse> =
+            Method::new("/kontiki.node.v1.Peer/Join");
+        pub const invite: Method<super::super::InviteRequest, super::super::InviteResponse> =
+            Method::new("/kontiki.node.v1.Peer/Invite");
+        pub const propose: Method<super::super::ProposeRequest, super::super::ProposeResponse> =
+            Method::new("/kontiki.node.v1.Peer/Propose");
+        pub const read: Method<super::super::ReadRequest, super::super::ReadResponse> =
+            Method::new("/kontiki.node.v1.Peer/Read");
+        pub const barrier: Method<super::super::BarrierRequest, super::super::BarrierResponse> =
+            Method::new("/kontiki.node.v1.Peer/Barrier");
+        pub const control_shard: Method<super::super::ControlShardRequest, super::super::ControlShardResponse> =
+            Method::new("/kontiki.node.v1.Peer/ControlShard");
+        pub const status: Method<super::super::StatusRequest, super::super::StatusResponse> =
+            Method::new("/kontiki.node.v1.Peer/Status");
+        pub const subscriptions: Method<super::super::SubscriptionsRequest, super::super::SubscriptionsResponse> =
+            Method::new("/kontiki.node.v1.Peer/Subscriptions");
+        pub const pass_reply: Method<super::super::PassReplyRequest, super::super::PassReplyResponse> =
+            Method::new("/kontiki.node.v1.Peer/PassReply");
+        pub const ask_gateway: Method<super::super::GatewayMessage, super::super::GatewayMessage> =
+            Method::new("/kontiki.node.v1.Peer/AskGateway");
+        pub const list_connections: Method<super::super::ConnectionQuery, super::super::ConnectionReport> =
+            Method::new("/kontiki.node.v1.Peer/ListConnections");
+        pub const close_connection: Method<super::super::CloseConnectionRequest, super::super::CloseConnectionResponse> =
+            Method::new("/kontiki.node.v1.Peer/CloseConnection");
+        pub const exchange_disk_state: Method<super::super::DiskState, super::super::DiskState> =
+            Method::new("/kontiki.node.v1.Peer/ExchangeDiskState");
+        pub const hold_shards: Method<super::super::HoldShardsRequest, super::super::HoldShardsResponse> =
+            Method::new("/kontiki.node.v1.Peer/HoldShards");
+        pub const release_shards: Method<super::super::ReleaseShardsRequest, super::super::ReleaseShardsResponse> =
+            Method::new("/kontiki.node.v1.Peer/ReleaseShards");
+        pub const keep_copies: Method<super::super::KeepCopiesRequest, super::super::KeepCopiesResponse> =
+            Method::new("/kontiki.node.v1.Peer/KeepCopies");
+        pub const history: Method<super::super::HistoryRequest, super::super::HistoryResponse> =
+            Method::new("/kontiki.node.v1.Peer/History");
     }
 }
 /// Generated server implementations.
@@ -2826,221 +2522,54 @@ pub mod peer_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.node.v1.Peer/Identify" => {
-                    #[allow(non_camel_case_types)]
-                    struct IdentifySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::IdentifyRequest>
-                    for IdentifySvc<T> {
-                        type Response = super::IdentifyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::IdentifyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::identify(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = IdentifySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::IdentifyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::identify(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/Found" => {
-                    #[allow(non_camel_case_types)]
-                    struct FoundSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::FoundRequest>
-                    for FoundSvc<T> {
-                        type Response = super::FoundResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FoundRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::found(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FoundSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::FoundRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::found(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/Join" => {
-                    #[allow(non_camel_case_types)]
-                    struct JoinSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest>
-                    for JoinSvc<T> {
-                        type Response = super::JoinResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JoinRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::join(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = JoinSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::JoinRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::join(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/Invite" => {
-                    #[allow(non_camel_case_types)]
-                    struct InviteSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::InviteRequest>
-                    for InviteSvc<T> {
-                        type Response = super::InviteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InviteRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::invite(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InviteSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::InviteRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::invite(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/Propose" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProposeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest>
-                    for ProposeSvc<T> {
-                        type Response = super::ProposeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProposeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::propose(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProposeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ProposeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::propose(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/ProposeStream" => {
                     #[allow(non_camel_case_types)]
@@ -3089,569 +2618,108 @@ pub mod peer_server {
                     Box::pin(fut)
                 }
                 "/kontiki.node.v1.Peer/Read" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ReadRequest>
-                    for ReadSvc<T> {
-                        type Response = super::ReadResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::read(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReadRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::read(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/Barrier" => {
-                    #[allow(non_camel_case_types)]
-                    struct BarrierSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::BarrierRequest>
-                    for BarrierSvc<T> {
-                        type Response = super::BarrierResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BarrierRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::barrier(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BarrierSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::BarrierRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::barrier(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/ControlShard" => {
-                    #[allow(non_camel_case_types)]
-                    struct ControlShardSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ControlShardRequest>
-                    for ControlShardSvc<T> {
-                        type Response = super::ControlShardResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ControlShardRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::control_shard(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ControlShardSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ControlShardRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::control_shard(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/Status" => {
-                    #[allow(non_camel_case_types)]
-                    struct StatusSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::StatusRequest>
-                    for StatusSvc<T> {
-                        type Response = super::StatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StatusSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::StatusRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::status(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/Subscriptions" => {
-                    #[allow(non_camel_case_types)]
-                    struct SubscriptionsSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::SubscriptionsRequest>
-                    for SubscriptionsSvc<T> {
-                        type Response = super::SubscriptionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SubscriptionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::subscriptions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SubscriptionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::SubscriptionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::subscriptions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/PassReply" => {
-                    #[allow(non_camel_case_types)]
-                    struct PassReplySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::PassReplyRequest>
-                    for PassReplySvc<T> {
-                        type Response = super::PassReplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PassReplyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::pass_reply(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PassReplySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::PassReplyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::pass_reply(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/AskGateway" => {
-                    #[allow(non_camel_case_types)]
-                    struct AskGatewaySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::GatewayMessage>
-                    for AskGatewaySvc<T> {
-                        type Response = super::GatewayMessage;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GatewayMessage>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::ask_gateway(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AskGatewaySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::GatewayMessage>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::ask_gateway(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/ListConnections" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListConnectionsSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ConnectionQuery>
-                    for ListConnectionsSvc<T> {
-                        type Response = super::ConnectionReport;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ConnectionQuery>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::list_connections(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListConnectionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ConnectionQuery>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::list_connections(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/CloseConnection" => {
-                    #[allow(non_camel_case_types)]
-                    struct CloseConnectionSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::CloseConnectionRequest>
-                    for CloseConnectionSvc<T> {
-                        type Response = super::CloseConnectionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CloseConnectionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::close_connection(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CloseConnectionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CloseConnectionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::close_connection(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/ExchangeDiskState" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExchangeDiskStateSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::DiskState>
-                    for ExchangeDiskStateSvc<T> {
-                        type Response = super::DiskState;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DiskState>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::exchange_disk_state(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExchangeDiskStateSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DiskState>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::exchange_disk_state(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/HoldShards" => {
-                    #[allow(non_camel_case_types)]
-                    struct HoldShardsSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::HoldShardsRequest>
-                    for HoldShardsSvc<T> {
-                        type Response = super::HoldShardsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HoldShardsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::hold_shards(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HoldShardsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::HoldShardsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::hold_shards(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/ReleaseShards" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseShardsSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::ReleaseShardsRequest>
-                    for ReleaseShardsSvc<T> {
-                        type Response = super::ReleaseShardsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseShardsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::release_shards(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseShardsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReleaseShardsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::release_shards(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/KeepCopies" => {
-                    #[allow(non_camel_case_types)]
-                    struct KeepCopiesSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::KeepCopiesRequest>
-                    for KeepCopiesSvc<T> {
-                        type Response = super::KeepCopiesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::KeepCopiesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::keep_copies(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KeepCopiesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::KeepCopiesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::keep_copies(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.node.v1.Peer/ReadCopy" => {
                     #[allow(non_camel_case_types)]
@@ -3746,47 +2814,12 @@ pub mod peer_server {
                     Box::pin(fut)
                 }
                 "/kontiki.node.v1.Peer/History" => {
-                    #[allow(non_camel_case_types)]
-                    struct HistorySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::HistoryRequest>
-                    for HistorySvc<T> {
-                        type Response = super::HistoryResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HistoryRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::history(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HistorySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::HistoryRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Peer>::history(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {

@@ -240,96 +240,30 @@ pub mod backup_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Backup/BeginBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct BeginBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::BeginBackupRequest>
-                    for BeginBackupSvc<T> {
-                        type Response = crate::v1::BeginBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::BeginBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::begin_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BeginBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::BeginBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::begin_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/KeepBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct KeepBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::KeepBackupRequest>
-                    for KeepBackupSvc<T> {
-                        type Response = crate::v1::KeepBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::KeepBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::keep_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KeepBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::KeepBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::keep_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/ReadBackup" => {
                     #[allow(non_camel_case_types)]
@@ -378,409 +312,76 @@ pub mod backup_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Backup/EndBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct EndBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::EndBackupRequest>
-                    for EndBackupSvc<T> {
-                        type Response = crate::v1::EndBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::EndBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::end_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = EndBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::EndBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::end_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/RecordBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct RecordBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::RecordBackupRequest>
-                    for RecordBackupSvc<T> {
-                        type Response = crate::v1::RecordBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::RecordBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::record_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RecordBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RecordBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::record_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/BeginRestore" => {
-                    #[allow(non_camel_case_types)]
-                    struct BeginRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::BeginRestoreRequest>
-                    for BeginRestoreSvc<T> {
-                        type Response = crate::v1::BeginRestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::BeginRestoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::begin_restore(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BeginRestoreSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::BeginRestoreRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::begin_restore(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/RestorePart" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestorePartSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::RestorePartRequest>
-                    for RestorePartSvc<T> {
-                        type Response = crate::v1::RestorePartResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::RestorePartRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::restore_part(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestorePartSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RestorePartRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::restore_part(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/FinishRestore" => {
-                    #[allow(non_camel_case_types)]
-                    struct FinishRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::FinishRestoreRequest>
-                    for FinishRestoreSvc<T> {
-                        type Response = crate::v1::FinishRestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::FinishRestoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::finish_restore(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FinishRestoreSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::FinishRestoreRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::finish_restore(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/DescribeStandby" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeStandbySvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::DescribeStandbyRequest>
-                    for DescribeStandbySvc<T> {
-                        type Response = crate::v1::DescribeStandbyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeStandbyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::describe_standby(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeStandbySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeStandbyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::describe_standby(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/FollowBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct FollowBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::FollowBackupRequest>
-                    for FollowBackupSvc<T> {
-                        type Response = crate::v1::BeginRestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::FollowBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::follow_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FollowBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::FollowBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::follow_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/ReplaceRange" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReplaceRangeSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::ReplaceRangeRequest>
-                    for ReplaceRangeSvc<T> {
-                        type Response = crate::v1::RestorePartResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ReplaceRangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::replace_range(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReplaceRangeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ReplaceRangeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::replace_range(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/CompleteBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct CompleteBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<crate::v1::FinishRestoreRequest>
-                    for CompleteBackupSvc<T> {
-                        type Response = crate::v1::FinishRestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::FinishRestoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::complete_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CompleteBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::FinishRestoreRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::complete_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -940,142 +541,38 @@ pub mod definitions_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Definitions/ExportDefinitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExportDefinitionsSvc<T: Definitions>(pub Arc<T>);
-                    impl<
-                        T: Definitions,
-                    > tonic::server::UnaryService<crate::v1::ExportDefinitionsRequest>
-                    for ExportDefinitionsSvc<T> {
-                        type Response = crate::v1::ExportDefinitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ExportDefinitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Definitions>::export_definitions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExportDefinitionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ExportDefinitionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Definitions>::export_definitions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Definitions/PlanDefinitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct PlanDefinitionsSvc<T: Definitions>(pub Arc<T>);
-                    impl<
-                        T: Definitions,
-                    > tonic::server::UnaryService<crate::v1::PlanDefinitionsRequest>
-                    for PlanDefinitionsSvc<T> {
-                        type Response = crate::v1::PlanDefinitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::PlanDefinitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Definitions>::plan_definitions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PlanDefinitionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::PlanDefinitionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Definitions>::plan_definitions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Definitions/ApplyDefinition" => {
-                    #[allow(non_camel_case_types)]
-                    struct ApplyDefinitionSvc<T: Definitions>(pub Arc<T>);
-                    impl<
-                        T: Definitions,
-                    > tonic::server::UnaryService<crate::v1::ApplyDefinitionRequest>
-                    for ApplyDefinitionSvc<T> {
-                        type Response = crate::v1::ApplyDefinitionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ApplyDefinitionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Definitions>::apply_definition(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ApplyDefinitionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ApplyDefinitionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Definitions>::apply_definition(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -1452,92 +949,30 @@ pub mod log_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Log/Metadata" => {
-                    #[allow(non_camel_case_types)]
-                    struct MetadataSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<crate::v1::MetadataRequest>
-                    for MetadataSvc<T> {
-                        type Response = crate::v1::MetadataResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::MetadataRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::metadata(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MetadataSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::MetadataRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::metadata(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/Produce" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProduceSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<crate::v1::ProduceRequest>
-                    for ProduceSvc<T> {
-                        type Response = crate::v1::ProduceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ProduceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::produce(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProduceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ProduceRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::produce(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/ProduceStream" => {
                     #[allow(non_camel_case_types)]
@@ -1588,47 +1023,12 @@ pub mod log_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Log/Fetch" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest>
-                    for FetchSvc<T> {
-                        type Response = crate::v1::FetchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::fetch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::FetchRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::fetch(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/FetchStream" => {
                     #[allow(non_camel_case_types)]
@@ -1679,182 +1079,36 @@ pub mod log_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Log/ListOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListOffsetsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest>
-                    for ListOffsetsSvc<T> {
-                        type Response = crate::v1::ListOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::list_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListOffsetsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::list_offsets(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/InitProducer" => {
-                    #[allow(non_camel_case_types)]
-                    struct InitProducerSvc<T: Log>(pub Arc<T>);
-                    impl<
-                        T: Log,
-                    > tonic::server::UnaryService<crate::v1::InitProducerRequest>
-                    for InitProducerSvc<T> {
-                        type Response = crate::v1::InitProducerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::InitProducerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::init_producer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InitProducerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::InitProducerRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::init_producer(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/DeleteRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteRecordsSvc<T: Log>(pub Arc<T>);
-                    impl<
-                        T: Log,
-                    > tonic::server::UnaryService<crate::v1::DeleteRecordsRequest>
-                    for DeleteRecordsSvc<T> {
-                        type Response = crate::v1::DeleteRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::delete_records(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteRecordsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteRecordsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::delete_records(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/SkipDamaged" => {
-                    #[allow(non_camel_case_types)]
-                    struct SkipDamagedSvc<T: Log>(pub Arc<T>);
-                    impl<
-                        T: Log,
-                    > tonic::server::UnaryService<crate::v1::SkipDamagedRequest>
-                    for SkipDamagedSvc<T> {
-                        type Response = crate::v1::SkipDamagedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::SkipDamagedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::skip_damaged(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SkipDamagedSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::SkipDamagedRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::skip_damaged(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -2063,184 +1317,46 @@ pub mod events_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Events/CreateStore" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateStoreSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<crate::v1::CreateStoreRequest>
-                    for CreateStoreSvc<T> {
-                        type Response = crate::v1::CreateStoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CreateStoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::create_store(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateStoreSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CreateStoreRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::create_store(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/Append" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendSvc<T: Events>(pub Arc<T>);
-                    impl<T: Events> tonic::server::UnaryService<crate::v1::AppendRequest>
-                    for AppendSvc<T> {
-                        type Response = crate::v1::AppendResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AppendRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::append(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AppendRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::append(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/AppendBatch" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendBatchSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<crate::v1::AppendBatchRequest>
-                    for AppendBatchSvc<T> {
-                        type Response = crate::v1::AppendBatchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AppendBatchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::append_batch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendBatchSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AppendBatchRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::append_batch(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/Read" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<crate::v1::ReadEventsRequest>
-                    for ReadSvc<T> {
-                        type Response = crate::v1::ReadEventsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ReadEventsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::read(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ReadEventsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::read(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/Subscribe" => {
                     #[allow(non_camel_case_types)]
@@ -2290,139 +1406,28 @@ pub mod events_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Events/DescribeStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeStreamSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<crate::v1::DescribeStreamRequest>
-                    for DescribeStreamSvc<T> {
-                        type Response = crate::v1::DescribeStreamResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeStreamRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::describe_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeStreamSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeStreamRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::describe_stream(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/AlterStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterStreamSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<crate::v1::AlterStreamRequest>
-                    for AlterStreamSvc<T> {
-                        type Response = crate::v1::AlterStreamResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AlterStreamRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::alter_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterStreamSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AlterStreamRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::alter_stream(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/DeleteStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteStreamSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<crate::v1::DeleteStreamRequest>
-                    for DeleteStreamSvc<T> {
-                        type Response = crate::v1::DeleteStreamResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteStreamRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::delete_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteStreamSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteStreamRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::delete_stream(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -2648,6 +1653,14 @@ pub mod pub_sub_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.PubSub/Subscribe" => {
                     #[allow(non_camel_case_types)]
@@ -2698,139 +1711,28 @@ pub mod pub_sub_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.PubSub/CreateSubscription" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateSubscriptionSvc<T: PubSub>(pub Arc<T>);
-                    impl<
-                        T: PubSub,
-                    > tonic::server::UnaryService<crate::v1::CreateSubscriptionRequest>
-                    for CreateSubscriptionSvc<T> {
-                        type Response = crate::v1::CreateSubscriptionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CreateSubscriptionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PubSub>::create_subscription(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateSubscriptionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CreateSubscriptionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PubSub>::create_subscription(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.PubSub/DeleteSubscription" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSubscriptionSvc<T: PubSub>(pub Arc<T>);
-                    impl<
-                        T: PubSub,
-                    > tonic::server::UnaryService<crate::v1::DeleteSubscriptionRequest>
-                    for DeleteSubscriptionSvc<T> {
-                        type Response = crate::v1::DeleteSubscriptionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteSubscriptionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PubSub>::delete_subscription(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSubscriptionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteSubscriptionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PubSub>::delete_subscription(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.PubSub/ListSubscriptions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSubscriptionsSvc<T: PubSub>(pub Arc<T>);
-                    impl<
-                        T: PubSub,
-                    > tonic::server::UnaryService<crate::v1::ListSubscriptionsRequest>
-                    for ListSubscriptionsSvc<T> {
-                        type Response = crate::v1::ListSubscriptionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListSubscriptionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PubSub>::list_subscriptions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSubscriptionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListSubscriptionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PubSub>::list_subscriptions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -3320,276 +2222,62 @@ pub mod queue_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Queue/CreateQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::CreateQueueRequest>
-                    for CreateQueueSvc<T> {
-                        type Response = crate::v1::CreateQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CreateQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::create_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CreateQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::create_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/AlterQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::AlterQueueRequest>
-                    for AlterQueueSvc<T> {
-                        type Response = crate::v1::AlterQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AlterQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::alter_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AlterQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::alter_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/DescribeQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::DescribeQueueRequest>
-                    for DescribeQueueSvc<T> {
-                        type Response = super::DescribeQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::describe_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::describe_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/ListQueues" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListQueuesSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::ListQueuesRequest>
-                    for ListQueuesSvc<T> {
-                        type Response = crate::v1::ListQueuesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListQueuesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::list_queues(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListQueuesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListQueuesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::list_queues(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/DeleteQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::DeleteQueueRequest>
-                    for DeleteQueueSvc<T> {
-                        type Response = crate::v1::DeleteQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::delete_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::delete_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/PurgeQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct PurgeQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::PurgeQueueRequest>
-                    for PurgeQueueSvc<T> {
-                        type Response = crate::v1::PurgeQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::PurgeQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::purge_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PurgeQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::PurgeQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::purge_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Redrive" => {
                     #[allow(non_camel_case_types)]
@@ -3638,225 +2326,44 @@ pub mod queue_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Queue/StartRedrive" => {
-                    #[allow(non_camel_case_types)]
-                    struct StartRedriveSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<crate::v1::RedriveRequest>
-                    for StartRedriveSvc<T> {
-                        type Response = crate::v1::StartRedriveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::RedriveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::start_redrive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StartRedriveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RedriveRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::start_redrive(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/ListRedrives" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRedrivesSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::ListRedrivesRequest>
-                    for ListRedrivesSvc<T> {
-                        type Response = crate::v1::ListRedrivesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListRedrivesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::list_redrives(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRedrivesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListRedrivesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::list_redrives(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/DescribeRedrive" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeRedriveSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::DescribeRedriveRequest>
-                    for DescribeRedriveSvc<T> {
-                        type Response = crate::v1::DescribeRedriveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeRedriveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::describe_redrive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeRedriveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeRedriveRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::describe_redrive(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/CancelRedrive" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelRedriveSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::CancelRedriveRequest>
-                    for CancelRedriveSvc<T> {
-                        type Response = crate::v1::CancelRedriveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CancelRedriveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::cancel_redrive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelRedriveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CancelRedriveRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::cancel_redrive(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Send" => {
-                    #[allow(non_camel_case_types)]
-                    struct SendSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<crate::v1::SendRequest>
-                    for SendSvc<T> {
-                        type Response = crate::v1::SendResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::SendRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::send(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SendSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::SendRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::send(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/SendStream" => {
                     #[allow(non_camel_case_types)]
@@ -3907,92 +2414,20 @@ pub mod queue_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Queue/Receive" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReceiveSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::ReceiveRequest>
-                    for ReceiveSvc<T> {
-                        type Response = crate::v1::ReceiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReceiveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::receive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReceiveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReceiveRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::receive(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/ReceiveAttempt" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReceiveAttemptSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::ReceiveAttemptRequest>
-                    for ReceiveAttemptSvc<T> {
-                        type Response = crate::v1::ReceiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReceiveAttemptRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::receive_attempt(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReceiveAttemptSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReceiveAttemptRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::receive_attempt(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/StreamingReceive" => {
                     #[allow(non_camel_case_types)]
@@ -4043,221 +2478,44 @@ pub mod queue_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Queue/Acknowledge" => {
-                    #[allow(non_camel_case_types)]
-                    struct AcknowledgeSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<crate::v1::AcknowledgeRequest>
-                    for AcknowledgeSvc<T> {
-                        type Response = crate::v1::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AcknowledgeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::acknowledge(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AcknowledgeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AcknowledgeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::acknowledge(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Release" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<crate::v1::ReleaseRequest>
-                    for ReleaseSvc<T> {
-                        type Response = crate::v1::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ReleaseRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::release(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ReleaseRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::release(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Reject" => {
-                    #[allow(non_camel_case_types)]
-                    struct RejectSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<crate::v1::RejectRequest>
-                    for RejectSvc<T> {
-                        type Response = crate::v1::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::RejectRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::reject(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RejectSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RejectRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::reject(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Extend" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExtendSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<crate::v1::ExtendRequest>
-                    for ExtendSvc<T> {
-                        type Response = crate::v1::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ExtendRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::extend(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExtendSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ExtendRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::extend(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Peek" => {
-                    #[allow(non_camel_case_types)]
-                    struct PeekSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::PeekRequest>
-                    for PeekSvc<T> {
-                        type Response = crate::v1::PeekResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PeekRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::peek(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PeekSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::PeekRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::peek(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -4483,366 +2741,78 @@ pub mod exchanges_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Exchanges/CreateExchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<crate::v1::CreateExchangeRequest>
-                    for CreateExchangeSvc<T> {
-                        type Response = crate::v1::CreateExchangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CreateExchangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::create_exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateExchangeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CreateExchangeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::create_exchange(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/DeleteExchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<crate::v1::DeleteExchangeRequest>
-                    for DeleteExchangeSvc<T> {
-                        type Response = crate::v1::DeleteExchangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteExchangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::delete_exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteExchangeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteExchangeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::delete_exchange(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/ListExchanges" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListExchangesSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<crate::v1::ListExchangesRequest>
-                    for ListExchangesSvc<T> {
-                        type Response = crate::v1::ListExchangesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListExchangesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::list_exchanges(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListExchangesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListExchangesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::list_exchanges(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/DescribeExchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<crate::v1::DescribeExchangeRequest>
-                    for DescribeExchangeSvc<T> {
-                        type Response = crate::v1::DescribeExchangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeExchangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::describe_exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeExchangeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeExchangeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::describe_exchange(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/Bind" => {
-                    #[allow(non_camel_case_types)]
-                    struct BindSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<crate::v1::BindRequest>
-                    for BindSvc<T> {
-                        type Response = crate::v1::BindResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::BindRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::bind(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BindSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::BindRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::bind(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/Unbind" => {
-                    #[allow(non_camel_case_types)]
-                    struct UnbindSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<crate::v1::UnbindRequest>
-                    for UnbindSvc<T> {
-                        type Response = crate::v1::UnbindResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::UnbindRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::unbind(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UnbindSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::UnbindRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::unbind(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/ListBindings" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListBindingsSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<crate::v1::ListBindingsRequest>
-                    for ListBindingsSvc<T> {
-                        type Response = crate::v1::ListBindingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListBindingsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::list_bindings(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListBindingsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListBindingsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::list_bindings(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/Publish" => {
-                    #[allow(non_camel_case_types)]
-                    struct PublishSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<crate::v1::PublishRequest>
-                    for PublishSvc<T> {
-                        type Response = crate::v1::PublishResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::PublishRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::publish(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PublishSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::PublishRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::publish(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/PublishStream" => {
                     #[allow(non_camel_case_types)]
@@ -5054,141 +3024,38 @@ pub mod feeds_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Feeds/CreateFeed" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateFeedSvc<T: Feeds>(pub Arc<T>);
-                    impl<
-                        T: Feeds,
-                    > tonic::server::UnaryService<crate::v1::CreateFeedRequest>
-                    for CreateFeedSvc<T> {
-                        type Response = crate::v1::CreateFeedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CreateFeedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Feeds>::create_feed(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateFeedSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CreateFeedRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Feeds>::create_feed(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Feeds/DescribeFeed" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeFeedSvc<T: Feeds>(pub Arc<T>);
-                    impl<
-                        T: Feeds,
-                    > tonic::server::UnaryService<crate::v1::DescribeFeedRequest>
-                    for DescribeFeedSvc<T> {
-                        type Response = crate::v1::DescribeFeedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeFeedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Feeds>::describe_feed(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeFeedSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeFeedRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Feeds>::describe_feed(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Feeds/SkipFeedRecord" => {
-                    #[allow(non_camel_case_types)]
-                    struct SkipFeedRecordSvc<T: Feeds>(pub Arc<T>);
-                    impl<
-                        T: Feeds,
-                    > tonic::server::UnaryService<crate::v1::SkipFeedRecordRequest>
-                    for SkipFeedRecordSvc<T> {
-                        type Response = crate::v1::SkipFeedRecordResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::SkipFeedRecordRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Feeds>::skip_feed_record(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SkipFeedRecordSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::SkipFeedRecordRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Feeds>::skip_feed_record(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -5350,141 +3217,38 @@ pub mod inspection_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Inspection/ScanQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct ScanQueueSvc<T: Inspection>(pub Arc<T>);
-                    impl<
-                        T: Inspection,
-                    > tonic::server::UnaryService<crate::v1::ScanQueueRequest>
-                    for ScanQueueSvc<T> {
-                        type Response = crate::v1::ScanQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ScanQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Inspection>::scan_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ScanQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ScanQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Inspection>::scan_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Inspection/SummarizeQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct SummarizeQueueSvc<T: Inspection>(pub Arc<T>);
-                    impl<
-                        T: Inspection,
-                    > tonic::server::UnaryService<crate::v1::SummarizeQueueRequest>
-                    for SummarizeQueueSvc<T> {
-                        type Response = crate::v1::SummarizeQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::SummarizeQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Inspection>::summarize_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SummarizeQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::SummarizeQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Inspection>::summarize_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Inspection/DeleteMessages" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteMessagesSvc<T: Inspection>(pub Arc<T>);
-                    impl<
-                        T: Inspection,
-                    > tonic::server::UnaryService<crate::v1::DeleteMessagesRequest>
-                    for DeleteMessagesSvc<T> {
-                        type Response = crate::v1::DeleteMessagesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteMessagesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Inspection>::delete_messages(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteMessagesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteMessagesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Inspection>::delete_messages(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -5635,96 +3399,30 @@ pub mod lookups_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Lookups/Get" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSvc<T: Lookups>(pub Arc<T>);
-                    impl<
-                        T: Lookups,
-                    > tonic::server::UnaryService<crate::v1::GetRecordsRequest>
-                    for GetSvc<T> {
-                        type Response = crate::v1::GetRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::GetRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Lookups>::get(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::GetRecordsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Lookups>::get(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Lookups/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: Lookups>(pub Arc<T>);
-                    impl<
-                        T: Lookups,
-                    > tonic::server::UnaryService<crate::v1::ListRecordsRequest>
-                    for ListSvc<T> {
-                        type Response = crate::v1::ListRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Lookups>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListRecordsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Lookups>::list(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -5909,6 +3607,14 @@ pub mod groups_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Groups/Join" => {
                     #[allow(non_camel_case_types)]
@@ -5959,184 +3665,36 @@ pub mod groups_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Groups/ResetOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResetOffsetsSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<crate::v1::ResetOffsetsRequest>
-                    for ResetOffsetsSvc<T> {
-                        type Response = crate::v1::ResetOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ResetOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::reset_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResetOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ResetOffsetsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Groups>::reset_offsets(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Groups/DescribeGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<crate::v1::DescribeGroupRequest>
-                    for DescribeGroupSvc<T> {
-                        type Response = crate::v1::DescribeGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::describe_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeGroupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Groups>::describe_group(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Groups/ListGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListGroupsSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<crate::v1::ListGroupsRequest>
-                    for ListGroupsSvc<T> {
-                        type Response = crate::v1::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::list_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGroupsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListGroupsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Groups>::list_groups(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Groups/DeleteGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<crate::v1::DeleteGroupRequest>
-                    for DeleteGroupSvc<T> {
-                        type Response = crate::v1::DeleteGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::delete_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteGroupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Groups>::delete_group(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -6311,231 +3869,54 @@ pub mod mirrors_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Mirrors/SyncMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct SyncMirrorSvc<T: Mirrors>(pub Arc<T>);
-                    impl<
-                        T: Mirrors,
-                    > tonic::server::UnaryService<crate::v1::SyncMirrorRequest>
-                    for SyncMirrorSvc<T> {
-                        type Response = crate::v1::SyncMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::SyncMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Mirrors>::sync_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SyncMirrorSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::SyncMirrorRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::sync_mirror(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Mirrors/ListMirrors" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListMirrorsSvc<T: Mirrors>(pub Arc<T>);
-                    impl<
-                        T: Mirrors,
-                    > tonic::server::UnaryService<crate::v1::ListMirrorsRequest>
-                    for ListMirrorsSvc<T> {
-                        type Response = crate::v1::ListMirrorsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListMirrorsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Mirrors>::list_mirrors(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListMirrorsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListMirrorsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::list_mirrors(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Mirrors/AppendMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendMirrorSvc<T: Mirrors>(pub Arc<T>);
-                    impl<
-                        T: Mirrors,
-                    > tonic::server::UnaryService<crate::v1::AppendMirrorRequest>
-                    for AppendMirrorSvc<T> {
-                        type Response = crate::v1::AppendMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AppendMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Mirrors>::append_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendMirrorSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AppendMirrorRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::append_mirror(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Mirrors/CopyOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct CopyOffsetsSvc<T: Mirrors>(pub Arc<T>);
-                    impl<
-                        T: Mirrors,
-                    > tonic::server::UnaryService<crate::v1::CopyOffsetsRequest>
-                    for CopyOffsetsSvc<T> {
-                        type Response = crate::v1::CopyOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CopyOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Mirrors>::copy_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CopyOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CopyOffsetsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::copy_offsets(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Mirrors/PromoteMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct PromoteMirrorSvc<T: Mirrors>(pub Arc<T>);
-                    impl<
-                        T: Mirrors,
-                    > tonic::server::UnaryService<crate::v1::PromoteMirrorRequest>
-                    for PromoteMirrorSvc<T> {
-                        type Response = crate::v1::PromoteMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::PromoteMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Mirrors>::promote_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PromoteMirrorSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::PromoteMirrorRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::promote_mirror(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -6693,96 +4074,30 @@ pub mod requests_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Requests/Request" => {
-                    #[allow(non_camel_case_types)]
-                    struct RequestSvc<T: Requests>(pub Arc<T>);
-                    impl<
-                        T: Requests,
-                    > tonic::server::UnaryService<crate::v1::RequestRequest>
-                    for RequestSvc<T> {
-                        type Response = crate::v1::RequestResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::RequestRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Requests>::request(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RequestSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RequestRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Requests>::request(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Requests/Reply" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReplySvc<T: Requests>(pub Arc<T>);
-                    impl<
-                        T: Requests,
-                    > tonic::server::UnaryService<crate::v1::ReplyRequest>
-                    for ReplySvc<T> {
-                        type Response = crate::v1::ReplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ReplyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Requests>::reply(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReplySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ReplyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Requests>::reply(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -7021,546 +4336,110 @@ pub mod schemas_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Schemas/RegisterSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::RegisterSchemaRequest>
-                    for RegisterSchemaSvc<T> {
-                        type Response = crate::v1::RegisterSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::RegisterSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::register_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RegisterSchemaRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::register_schema(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/CheckSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::CheckSchemaRequest>
-                    for CheckSchemaSvc<T> {
-                        type Response = crate::v1::CheckSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CheckSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::check_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CheckSchemaRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::check_schema(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/LookupSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct LookupSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::LookupSchemaRequest>
-                    for LookupSchemaSvc<T> {
-                        type Response = crate::v1::LookupSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::LookupSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::lookup_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LookupSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::LookupSchemaRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::lookup_schema(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/GetSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::GetSchemaRequest>
-                    for GetSchemaSvc<T> {
-                        type Response = crate::v1::GetSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::GetSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::get_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::GetSchemaRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::get_schema(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/GetSchemaVersion" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaVersionSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::GetSchemaVersionRequest>
-                    for GetSchemaVersionSvc<T> {
-                        type Response = crate::v1::GetSchemaVersionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::GetSchemaVersionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::get_schema_version(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaVersionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::GetSchemaVersionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::get_schema_version(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/ListSubjects" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSubjectsSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::ListSubjectsRequest>
-                    for ListSubjectsSvc<T> {
-                        type Response = crate::v1::ListSubjectsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListSubjectsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::list_subjects(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSubjectsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListSubjectsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::list_subjects(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/DescribeSubject" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeSubjectSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::DescribeSubjectRequest>
-                    for DescribeSubjectSvc<T> {
-                        type Response = crate::v1::DescribeSubjectResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeSubjectRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::describe_subject(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeSubjectSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeSubjectRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::describe_subject(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/DeleteSchemas" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSchemasSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::DeleteSchemasRequest>
-                    for DeleteSchemasSvc<T> {
-                        type Response = crate::v1::DeleteSchemasResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteSchemasRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::delete_schemas(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSchemasSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteSchemasRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::delete_schemas(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/GetSchemaConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaConfigSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::GetSchemaConfigRequest>
-                    for GetSchemaConfigSvc<T> {
-                        type Response = crate::v1::SchemaConfig;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::GetSchemaConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::get_schema_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaConfigSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::GetSchemaConfigRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::get_schema_config(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/AlterSchemaConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterSchemaConfigSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::AlterSchemaConfigRequest>
-                    for AlterSchemaConfigSvc<T> {
-                        type Response = crate::v1::SchemaConfig;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AlterSchemaConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::alter_schema_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterSchemaConfigSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AlterSchemaConfigRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::alter_schema_config(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/SetConverter" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetConverterSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::SetConverterRequest>
-                    for SetConverterSvc<T> {
-                        type Response = crate::v1::SetConverterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::SetConverterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::set_converter(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetConverterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::SetConverterRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::set_converter(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/DeleteConverter" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteConverterSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<crate::v1::DeleteConverterRequest>
-                    for DeleteConverterSvc<T> {
-                        type Response = crate::v1::DeleteConverterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteConverterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::delete_converter(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteConverterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteConverterRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::delete_converter(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -7776,276 +4655,62 @@ pub mod topics_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Topics/CreateTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateTopicSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<crate::v1::CreateTopicRequest>
-                    for CreateTopicSvc<T> {
-                        type Response = crate::v1::CreateTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CreateTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::create_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CreateTopicRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::create_topic(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/AlterTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterTopicSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<crate::v1::AlterTopicRequest>
-                    for AlterTopicSvc<T> {
-                        type Response = crate::v1::AlterTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AlterTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::alter_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AlterTopicRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::alter_topic(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/DescribeTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeTopicSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<crate::v1::DescribeTopicRequest>
-                    for DescribeTopicSvc<T> {
-                        type Response = super::DescribeTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::describe_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeTopicRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::describe_topic(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/ListTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTopicsSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<crate::v1::ListTopicsRequest>
-                    for ListTopicsSvc<T> {
-                        type Response = crate::v1::ListTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::list_topics(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTopicsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListTopicsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::list_topics(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/DeleteTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteTopicSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<crate::v1::DeleteTopicRequest>
-                    for DeleteTopicSvc<T> {
-                        type Response = crate::v1::DeleteTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::delete_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteTopicRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::delete_topic(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/AddPartitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddPartitionsSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<crate::v1::AddPartitionsRequest>
-                    for AddPartitionsSvc<T> {
-                        type Response = crate::v1::AddPartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AddPartitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::add_partitions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddPartitionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AddPartitionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::add_partitions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -8193,96 +4858,30 @@ pub mod tracking_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Tracking/FindMessage" => {
-                    #[allow(non_camel_case_types)]
-                    struct FindMessageSvc<T: Tracking>(pub Arc<T>);
-                    impl<
-                        T: Tracking,
-                    > tonic::server::UnaryService<crate::v1::FindMessageRequest>
-                    for FindMessageSvc<T> {
-                        type Response = crate::v1::FindMessageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::FindMessageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tracking>::find_message(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FindMessageSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::FindMessageRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Tracking>::find_message(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Tracking/DescribeProcessing" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeProcessingSvc<T: Tracking>(pub Arc<T>);
-                    impl<
-                        T: Tracking,
-                    > tonic::server::UnaryService<crate::v1::DescribeProcessingRequest>
-                    for DescribeProcessingSvc<T> {
-                        type Response = crate::v1::DescribeProcessingResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeProcessingRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tracking>::describe_processing(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeProcessingSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeProcessingRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Tracking>::describe_processing(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -8476,278 +5075,62 @@ pub mod transactions_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Transactions/Commit" => {
-                    #[allow(non_camel_case_types)]
-                    struct CommitSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<crate::v1::CommitUnitRequest>
-                    for CommitSvc<T> {
-                        type Response = crate::v1::CommitUnitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CommitUnitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::commit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CommitSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CommitUnitRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::commit(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/Prepare" => {
-                    #[allow(non_camel_case_types)]
-                    struct PrepareSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<crate::v1::PrepareUnitRequest>
-                    for PrepareSvc<T> {
-                        type Response = crate::v1::PrepareUnitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::PrepareUnitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::prepare(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PrepareSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::PrepareUnitRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::prepare(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/Decide" => {
-                    #[allow(non_camel_case_types)]
-                    struct DecideSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<crate::v1::DecideTransactionRequest>
-                    for DecideSvc<T> {
-                        type Response = crate::v1::DecideTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DecideTransactionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::decide(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DecideSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DecideTransactionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::decide(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/Describe" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<crate::v1::DescribeTransactionRequest>
-                    for DescribeSvc<T> {
-                        type Response = crate::v1::DescribeTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                crate::v1::DescribeTransactionRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::describe(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeTransactionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::describe(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<crate::v1::ListTransactionsRequest>
-                    for ListSvc<T> {
-                        type Response = crate::v1::ListTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListTransactionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListTransactionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::list(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/FetchOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchOffsetsSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<crate::v1::FetchStableOffsetsRequest>
-                    for FetchOffsetsSvc<T> {
-                        type Response = crate::v1::FetchStableOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::FetchStableOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::fetch_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::FetchStableOffsetsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::fetch_offsets(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -9108,632 +5491,126 @@ pub mod access_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Access/WhoAmI" => {
-                    #[allow(non_camel_case_types)]
-                    struct WhoAmISvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<crate::v1::WhoAmIRequest>
-                    for WhoAmISvc<T> {
-                        type Response = crate::v1::WhoAmIResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::WhoAmIRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::who_am_i(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WhoAmISvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::WhoAmIRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::who_am_i(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/CreateUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateUserSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::CreateUserRequest>
-                    for CreateUserSvc<T> {
-                        type Response = crate::v1::CreateUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CreateUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::create_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateUserSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CreateUserRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::create_user(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/AlterUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterUserSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::AlterUserRequest>
-                    for AlterUserSvc<T> {
-                        type Response = crate::v1::AlterUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AlterUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::alter_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterUserSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AlterUserRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::alter_user(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/AlterUserLimits" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterUserLimitsSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::AlterUserLimitsRequest>
-                    for AlterUserLimitsSvc<T> {
-                        type Response = crate::v1::AlterUserLimitsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AlterUserLimitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::alter_user_limits(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterUserLimitsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AlterUserLimitsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::alter_user_limits(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/DeleteUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteUserSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::DeleteUserRequest>
-                    for DeleteUserSvc<T> {
-                        type Response = crate::v1::DeleteUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::delete_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteUserSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteUserRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::delete_user(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/ListUsers" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListUsersSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::ListUsersRequest>
-                    for ListUsersSvc<T> {
-                        type Response = crate::v1::ListUsersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListUsersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_users(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListUsersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListUsersRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::list_users(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/CreateAccessKey" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateAccessKeySvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::CreateAccessKeyRequest>
-                    for CreateAccessKeySvc<T> {
-                        type Response = crate::v1::CreateAccessKeyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CreateAccessKeyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::create_access_key(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateAccessKeySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CreateAccessKeyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::create_access_key(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/DeleteAccessKey" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteAccessKeySvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::DeleteAccessKeyRequest>
-                    for DeleteAccessKeySvc<T> {
-                        type Response = crate::v1::DeleteAccessKeyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteAccessKeyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::delete_access_key(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteAccessKeySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteAccessKeyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::delete_access_key(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/CreateRole" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateRoleSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::CreateRoleRequest>
-                    for CreateRoleSvc<T> {
-                        type Response = crate::v1::CreateRoleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::CreateRoleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::create_role(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateRoleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CreateRoleRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::create_role(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/DeleteRole" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteRoleSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::DeleteRoleRequest>
-                    for DeleteRoleSvc<T> {
-                        type Response = crate::v1::DeleteRoleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteRoleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::delete_role(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteRoleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteRoleRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::delete_role(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/ListRoles" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRolesSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::ListRolesRequest>
-                    for ListRolesSvc<T> {
-                        type Response = crate::v1::ListRolesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListRolesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_roles(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRolesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListRolesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::list_roles(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/AddRule" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddRuleSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::AddRuleRequest>
-                    for AddRuleSvc<T> {
-                        type Response = crate::v1::AddRuleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddRuleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::add_rule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddRuleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AddRuleRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::add_rule(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/DeleteRule" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteRuleSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::DeleteRuleRequest>
-                    for DeleteRuleSvc<T> {
-                        type Response = crate::v1::DeleteRuleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DeleteRuleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::delete_rule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteRuleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DeleteRuleRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::delete_rule(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/ListRules" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRulesSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<crate::v1::ListRulesRequest>
-                    for ListRulesSvc<T> {
-                        type Response = super::ListRulesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListRulesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_rules(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRulesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListRulesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::list_rules(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -10129,686 +6006,134 @@ pub mod cluster_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Cluster/DescribeCluster" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeClusterSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::DescribeClusterRequest>
-                    for DescribeClusterSvc<T> {
-                        type Response = super::DescribeClusterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DescribeClusterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::describe_cluster(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeClusterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DescribeClusterRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::describe_cluster(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/Diagnose" => {
-                    #[allow(non_camel_case_types)]
-                    struct DiagnoseSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::DiagnoseRequest>
-                    for DiagnoseSvc<T> {
-                        type Response = crate::v1::DiagnoseResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::DiagnoseRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::diagnose(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DiagnoseSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::DiagnoseRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::diagnose(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/AddNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddNodeSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::AddNodeRequest>
-                    for AddNodeSvc<T> {
-                        type Response = crate::v1::AddNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AddNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::add_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddNodeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AddNodeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::add_node(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/RemoveNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveNodeSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::RemoveNodeRequest>
-                    for RemoveNodeSvc<T> {
-                        type Response = crate::v1::RemoveNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::RemoveNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::remove_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveNodeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RemoveNodeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::remove_node(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/KeepNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct KeepNodeSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::KeepNodeRequest>
-                    for KeepNodeSvc<T> {
-                        type Response = crate::v1::KeepNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::KeepNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::keep_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KeepNodeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::KeepNodeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::keep_node(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/MoveShard" => {
-                    #[allow(non_camel_case_types)]
-                    struct MoveShardSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::MoveShardRequest>
-                    for MoveShardSvc<T> {
-                        type Response = crate::v1::MoveShardResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::MoveShardRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::move_shard(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MoveShardSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::MoveShardRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::move_shard(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/TransferLeadership" => {
-                    #[allow(non_camel_case_types)]
-                    struct TransferLeadershipSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::TransferLeadershipRequest>
-                    for TransferLeadershipSvc<T> {
-                        type Response = crate::v1::TransferLeadershipResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::TransferLeadershipRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::transfer_leadership(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TransferLeadershipSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::TransferLeadershipRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::transfer_leadership(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/AddShards" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddShardsSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::AddShardsRequest>
-                    for AddShardsSvc<T> {
-                        type Response = crate::v1::AddShardsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::AddShardsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::add_shards(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddShardsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::AddShardsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::add_shards(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/Rebalance" => {
-                    #[allow(non_camel_case_types)]
-                    struct RebalanceSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::RebalanceRequest>
-                    for RebalanceSvc<T> {
-                        type Response = crate::v1::RebalanceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::RebalanceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::rebalance(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RebalanceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RebalanceRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::rebalance(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/MovePartition" => {
-                    #[allow(non_camel_case_types)]
-                    struct MovePartitionSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::MovePartitionRequest>
-                    for MovePartitionSvc<T> {
-                        type Response = crate::v1::MovePartitionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::MovePartitionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::move_partition(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MovePartitionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::MovePartitionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::move_partition(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/ListPartitionMoves" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListPartitionMovesSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::ListPartitionMovesRequest>
-                    for ListPartitionMovesSvc<T> {
-                        type Response = crate::v1::ListPartitionMovesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::ListPartitionMovesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::list_partition_moves(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListPartitionMovesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::ListPartitionMovesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::list_partition_moves(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/CancelPartitionMoves" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelPartitionMovesSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::CancelPartitionMovesRequest>
-                    for CancelPartitionMovesSvc<T> {
-                        type Response = crate::v1::CancelPartitionMovesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                crate::v1::CancelPartitionMovesRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::cancel_partition_moves(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelPartitionMovesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::CancelPartitionMovesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::cancel_partition_moves(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/RebalancePartitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct RebalancePartitionsSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::RebalancePartitionsRequest>
-                    for RebalancePartitionsSvc<T> {
-                        type Response = crate::v1::RebalancePartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                crate::v1::RebalancePartitionsRequest,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::rebalance_partitions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RebalancePartitionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RebalancePartitionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::rebalance_partitions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/SetAutopilot" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetAutopilotSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::SetAutopilotRequest>
-                    for SetAutopilotSvc<T> {
-                        type Response = crate::v1::SetAutopilotResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::SetAutopilotRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::set_autopilot(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetAutopilotSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::SetAutopilotRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::set_autopilot(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/RaiseFeatureLevel" => {
-                    #[allow(non_camel_case_types)]
-                    struct RaiseFeatureLevelSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<crate::v1::RaiseFeatureLevelRequest>
-                    for RaiseFeatureLevelSvc<T> {
-                        type Response = crate::v1::RaiseFeatureLevelResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<crate::v1::RaiseFeatureLevelRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::raise_feature_level(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RaiseFeatureLevelSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<crate::v1::RaiseFeatureLevelRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::raise_feature_level(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -10943,22 +6268,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::BeginBackupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/BeginBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "BeginBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::begin_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Keeps the shard copies of a backup from expiring. Fails with NOT_FOUND (code 1081) if a node
         /// has lost its copies, in which case the backup cannot be completed.
@@ -10969,22 +6280,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::KeepBackupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/KeepBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "KeepBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::keep_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streams the copy of one shard.
         pub async fn read_backup(
@@ -11019,22 +6316,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::EndBackupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/EndBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "EndBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::end_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
         /// the newest reported time. Requires feature level 8.
@@ -11045,22 +6328,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::RecordBackupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/RecordBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "RecordBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::record_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Prepares a new cluster for a restore, or returns the progress of a restore already started.
         /// Fails with CONFLICT (code 291) if the cluster has been used, has a different number of shards,
@@ -11072,22 +6341,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::BeginRestoreResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/BeginRestore",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "BeginRestore"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::begin_restore.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Writes the rows of the next BackupPart to a shard. Parts that were already restored are
         /// ignored.
@@ -11098,22 +6353,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::RestorePartResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/RestorePart",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "RestorePart"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::restore_part.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Completes the restore after the last part. The cluster then serves the restored data.
         pub async fn finish_restore(
@@ -11123,22 +6364,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::FinishRestoreResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/FinishRestore",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "FinishRestore"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::finish_restore.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
         /// calls require feature level 9.
@@ -11151,22 +6378,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::DescribeStandbyResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/DescribeStandby",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "DescribeStandby"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_standby.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
         /// current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
@@ -11178,22 +6391,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::BeginRestoreResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/FollowBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "FollowBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::follow_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored.
         pub async fn replace_range(
@@ -11203,22 +6402,8 @@ pub mod backup_client {
             tonic::Response<crate::latest::RestorePartResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/ReplaceRange",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "ReplaceRange"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::replace_range.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Reports that a standby has all parts of its backup, so that it can be promoted.
         pub async fn complete_backup(
@@ -11228,23 +6413,36 @@ pub mod backup_client {
             tonic::Response<crate::latest::FinishRestoreResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/CompleteBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "CompleteBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::complete_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const begin_backup: Method<crate::latest::BeginBackupRequest, crate::latest::BeginBackupResponse> =
+            Method::new("/kontiki.v1.Backup/BeginBackup");
+        pub const keep_backup: Method<crate::latest::KeepBackupRequest, crate::latest::KeepBackupResponse> =
+            Method::new("/kontiki.v1.Backup/KeepBackup");
+        pub const end_backup: Method<crate::latest::EndBackupRequest, crate::latest::EndBackupResponse> =
+            Method::new("/kontiki.v1.Backup/EndBackup");
+        pub const record_backup: Method<crate::latest::RecordBackupRequest, crate::latest::RecordBackupResponse> =
+            Method::new("/kontiki.v1.Backup/RecordBackup");
+        pub const begin_restore: Method<crate::latest::BeginRestoreRequest, crate::latest::BeginRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/BeginRestore");
+        pub const restore_part: Method<crate::latest::RestorePartRequest, crate::latest::RestorePartResponse> =
+            Method::new("/kontiki.v1.Backup/RestorePart");
+        pub const finish_restore: Method<crate::latest::FinishRestoreRequest, crate::latest::FinishRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/FinishRestore");
+        pub const describe_standby: Method<crate::latest::DescribeStandbyRequest, crate::latest::DescribeStandbyResponse> =
+            Method::new("/kontiki.v1.Backup/DescribeStandby");
+        pub const follow_backup: Method<crate::latest::FollowBackupRequest, crate::latest::BeginRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/FollowBackup");
+        pub const replace_range: Method<crate::latest::ReplaceRangeRequest, crate::latest::RestorePartResponse> =
+            Method::new("/kontiki.v1.Backup/ReplaceRange");
+        pub const complete_backup: Method<crate::latest::FinishRestoreRequest, crate::latest::FinishRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/CompleteBackup");
     }
 }
 /// Generated client implementations.
@@ -11340,22 +6538,8 @@ pub mod definitions_client {
             tonic::Response<crate::latest::ExportDefinitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Definitions/ExportDefinitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Definitions", "ExportDefinitions"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::export_definitions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Validates definitions, and returns the changes that make the cluster match them. It changes
         /// nothing.
@@ -11366,22 +6550,8 @@ pub mod definitions_client {
             tonic::Response<crate::latest::PlanDefinitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Definitions/PlanDefinitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Definitions", "PlanDefinitions"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::plan_definitions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Makes one change of a plan. It succeeds if the object already matches.
         pub async fn apply_definition(
@@ -11391,23 +6561,20 @@ pub mod definitions_client {
             tonic::Response<crate::latest::ApplyDefinitionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Definitions/ApplyDefinition",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Definitions", "ApplyDefinition"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::apply_definition.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const export_definitions: Method<crate::latest::ExportDefinitionsRequest, crate::latest::ExportDefinitionsResponse> =
+            Method::new("/kontiki.v1.Definitions/ExportDefinitions");
+        pub const plan_definitions: Method<crate::latest::PlanDefinitionsRequest, crate::latest::PlanDefinitionsResponse> =
+            Method::new("/kontiki.v1.Definitions/PlanDefinitions");
+        pub const apply_definition: Method<crate::latest::ApplyDefinitionRequest, crate::latest::ApplyDefinitionResponse> =
+            Method::new("/kontiki.v1.Definitions/ApplyDefinition");
     }
 }
 /// Generated client implementations.
@@ -11524,19 +6691,8 @@ pub mod log_client {
             tonic::Response<crate::latest::MetadataResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Metadata");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Metadata"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::metadata.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
         /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
@@ -11547,19 +6703,8 @@ pub mod log_client {
             tonic::Response<crate::latest::ProduceResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Produce");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Produce"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::produce.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
@@ -11606,19 +6751,8 @@ pub mod log_client {
             tonic::Response<crate::latest::FetchResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Fetch");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Fetch"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::fetch.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streams records. The client opens partitions and grants credit in bytes; the server sends
         /// records as they arrive, within the credit (but always at least one batch while any credit is
@@ -11659,22 +6793,8 @@ pub mod log_client {
             tonic::Response<crate::latest::ListOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/ListOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "ListOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_offsets.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
         /// its epoch, which fences the previous producer.
@@ -11685,22 +6805,8 @@ pub mod log_client {
             tonic::Response<crate::latest::InitProducerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/InitProducer",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "InitProducer"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::init_producer.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes all records of a partition below an offset.
         pub async fn delete_records(
@@ -11710,22 +6816,8 @@ pub mod log_client {
             tonic::Response<crate::latest::DeleteRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/DeleteRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "DeleteRecords"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_records.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Gives up a record batch of a topic, queue or event store of which no replica has an intact
         /// copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
@@ -11737,23 +6829,28 @@ pub mod log_client {
             tonic::Response<crate::latest::SkipDamagedResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/SkipDamaged",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "SkipDamaged"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::skip_damaged.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const metadata: Method<crate::latest::MetadataRequest, crate::latest::MetadataResponse> =
+            Method::new("/kontiki.v1.Log/Metadata");
+        pub const produce: Method<crate::latest::ProduceRequest, crate::latest::ProduceResponse> =
+            Method::new("/kontiki.v1.Log/Produce");
+        pub const fetch: Method<crate::latest::FetchRequest, crate::latest::FetchResponse> =
+            Method::new("/kontiki.v1.Log/Fetch");
+        pub const list_offsets: Method<crate::latest::ListOffsetsRequest, crate::latest::ListOffsetsResponse> =
+            Method::new("/kontiki.v1.Log/ListOffsets");
+        pub const init_producer: Method<crate::latest::InitProducerRequest, crate::latest::InitProducerResponse> =
+            Method::new("/kontiki.v1.Log/InitProducer");
+        pub const delete_records: Method<crate::latest::DeleteRecordsRequest, crate::latest::DeleteRecordsResponse> =
+            Method::new("/kontiki.v1.Log/DeleteRecords");
+        pub const skip_damaged: Method<crate::latest::SkipDamagedRequest, crate::latest::SkipDamagedResponse> =
+            Method::new("/kontiki.v1.Log/SkipDamaged");
     }
 }
 /// Generated client implementations.
@@ -11879,22 +6976,8 @@ pub mod pub_sub_client {
             tonic::Response<crate::latest::CreateSubscriptionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.PubSub/CreateSubscription",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.PubSub", "CreateSubscription"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_subscription.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a durable subscription and its positions. An attached consumer is notified.
         pub async fn delete_subscription(
@@ -11904,22 +6987,8 @@ pub mod pub_sub_client {
             tonic::Response<crate::latest::DeleteSubscriptionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.PubSub/DeleteSubscription",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.PubSub", "DeleteSubscription"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_subscription.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists durable subscriptions, with pagination, and the active subscriptions of all responding
         /// nodes.
@@ -11930,23 +6999,20 @@ pub mod pub_sub_client {
             tonic::Response<crate::latest::ListSubscriptionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.PubSub/ListSubscriptions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.PubSub", "ListSubscriptions"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_subscriptions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_subscription: Method<crate::latest::CreateSubscriptionRequest, crate::latest::CreateSubscriptionResponse> =
+            Method::new("/kontiki.v1.PubSub/CreateSubscription");
+        pub const delete_subscription: Method<crate::latest::DeleteSubscriptionRequest, crate::latest::DeleteSubscriptionResponse> =
+            Method::new("/kontiki.v1.PubSub/DeleteSubscription");
+        pub const list_subscriptions: Method<crate::latest::ListSubscriptionsRequest, crate::latest::ListSubscriptionsResponse> =
+            Method::new("/kontiki.v1.PubSub/ListSubscriptions");
     }
 }
 /// Generated client implementations.
@@ -12043,22 +7109,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::CreateQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/CreateQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "CreateQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes a queue's settings. `fifo` cannot be changed, and `priority_max` can only be raised.
         pub async fn alter_queue(
@@ -12068,22 +7120,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::AlterQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/AlterQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "AlterQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns a queue's settings and statistics.
         pub async fn describe_queue(
@@ -12093,22 +7131,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::DescribeQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/DescribeQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "DescribeQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists queues in name order, with pagination.
         pub async fn list_queues(
@@ -12118,22 +7142,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::ListQueuesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/ListQueues",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "ListQueues"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_queues.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a queue and its messages. The name can be reused immediately.
         pub async fn delete_queue(
@@ -12143,22 +7153,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::DeleteQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/DeleteQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "DeleteQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
         /// kept, unless the queue has purge_scope=all.
@@ -12170,22 +7166,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::PurgeQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/PurgeQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "PurgeQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::purge_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Moves messages from a queue (typically a dead-letter queue) to another queue, or back to their
         /// source queues. Streams progress until it completes. Canceling the call cancels the redrive;
@@ -12221,22 +7203,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::StartRedriveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/StartRedrive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "StartRedrive"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::start_redrive.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists the last ten redrives of a queue, newest first.
         pub async fn list_redrives(
@@ -12246,22 +7214,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::ListRedrivesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/ListRedrives",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "ListRedrives"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_redrives.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Describes a redrive. Fails with NOT_FOUND (code 1023) if it does not exist or is no longer
         /// retained.
@@ -12272,22 +7226,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::DescribeRedriveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/DescribeRedrive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "DescribeRedrive"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_redrive.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Cancels a running redrive: its status becomes CANCELLING and then CANCELLED. Messages already
         /// moved are not moved back.
@@ -12298,22 +7238,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::CancelRedriveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/CancelRedrive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "CancelRedrive"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::cancel_redrive.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Sends messages to one queue, atomically: all are stored or none. Returns when a quorum has them
         /// on disk.
@@ -12324,19 +7250,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::SendResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Send");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Send"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::send.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streaming version of Send. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Messages sent to one queue on one stream are
@@ -12378,19 +7293,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::ReceiveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Receive");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Receive"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::receive.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Receive with an attempt id, which makes retries safe. A retry with the same id within five
         /// minutes returns the same messages and receipts, except those already settled or extended, and
@@ -12402,22 +7306,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::ReceiveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/ReceiveAttempt",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "ReceiveAttempt"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::receive_attempt.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streams messages. The client grants credit (a number of messages) and settles messages on the
         /// same stream. When the stream ends, unsettled messages are released immediately. They count as
@@ -12462,22 +7352,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::SettleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/Acknowledge",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "Acknowledge"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::acknowledge.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Releases messages for redelivery.
         pub async fn release(
@@ -12487,19 +7363,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::SettleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Release");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Release"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::release.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
         pub async fn reject(
@@ -12509,19 +7374,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::SettleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Reject");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Reject"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::reject.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Extends the leases of messages.
         pub async fn extend(
@@ -12531,19 +7385,8 @@ pub mod queue_client {
             tonic::Response<crate::latest::SettleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Extend");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Extend"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::extend.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns messages without leasing them, oldest first, with pagination.
         pub async fn peek(
@@ -12553,20 +7396,50 @@ pub mod queue_client {
             tonic::Response<crate::latest::PeekResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Peek");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Peek"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::peek.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_queue: Method<crate::latest::CreateQueueRequest, crate::latest::CreateQueueResponse> =
+            Method::new("/kontiki.v1.Queue/CreateQueue");
+        pub const alter_queue: Method<crate::latest::AlterQueueRequest, crate::latest::AlterQueueResponse> =
+            Method::new("/kontiki.v1.Queue/AlterQueue");
+        pub const describe_queue: Method<crate::latest::DescribeQueueRequest, crate::latest::DescribeQueueResponse> =
+            Method::new("/kontiki.v1.Queue/DescribeQueue");
+        pub const list_queues: Method<crate::latest::ListQueuesRequest, crate::latest::ListQueuesResponse> =
+            Method::new("/kontiki.v1.Queue/ListQueues");
+        pub const delete_queue: Method<crate::latest::DeleteQueueRequest, crate::latest::DeleteQueueResponse> =
+            Method::new("/kontiki.v1.Queue/DeleteQueue");
+        pub const purge_queue: Method<crate::latest::PurgeQueueRequest, crate::latest::PurgeQueueResponse> =
+            Method::new("/kontiki.v1.Queue/PurgeQueue");
+        pub const start_redrive: Method<crate::latest::RedriveRequest, crate::latest::StartRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/StartRedrive");
+        pub const list_redrives: Method<crate::latest::ListRedrivesRequest, crate::latest::ListRedrivesResponse> =
+            Method::new("/kontiki.v1.Queue/ListRedrives");
+        pub const describe_redrive: Method<crate::latest::DescribeRedriveRequest, crate::latest::DescribeRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/DescribeRedrive");
+        pub const cancel_redrive: Method<crate::latest::CancelRedriveRequest, crate::latest::CancelRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/CancelRedrive");
+        pub const send: Method<crate::latest::SendRequest, crate::latest::SendResponse> =
+            Method::new("/kontiki.v1.Queue/Send");
+        pub const receive: Method<crate::latest::ReceiveRequest, crate::latest::ReceiveResponse> =
+            Method::new("/kontiki.v1.Queue/Receive");
+        pub const receive_attempt: Method<crate::latest::ReceiveAttemptRequest, crate::latest::ReceiveResponse> =
+            Method::new("/kontiki.v1.Queue/ReceiveAttempt");
+        pub const acknowledge: Method<crate::latest::AcknowledgeRequest, crate::latest::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Acknowledge");
+        pub const release: Method<crate::latest::ReleaseRequest, crate::latest::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Release");
+        pub const reject: Method<crate::latest::RejectRequest, crate::latest::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Reject");
+        pub const extend: Method<crate::latest::ExtendRequest, crate::latest::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Extend");
+        pub const peek: Method<crate::latest::PeekRequest, crate::latest::PeekResponse> =
+            Method::new("/kontiki.v1.Queue/Peek");
     }
 }
 /// Generated client implementations.
@@ -12665,22 +7538,8 @@ pub mod feeds_client {
             tonic::Response<crate::latest::CreateFeedResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Feeds/CreateFeed",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Feeds", "CreateFeed"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_feed.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns a feed's definition and progress.
         pub async fn describe_feed(
@@ -12690,22 +7549,8 @@ pub mod feeds_client {
             tonic::Response<crate::latest::DescribeFeedResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Feeds/DescribeFeed",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Feeds", "DescribeFeed"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_feed.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Omits the record at which a feed is paused because the queue refuses it as invalid or too
         /// large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
@@ -12717,23 +7562,20 @@ pub mod feeds_client {
             tonic::Response<crate::latest::SkipFeedRecordResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Feeds/SkipFeedRecord",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Feeds", "SkipFeedRecord"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::skip_feed_record.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_feed: Method<crate::latest::CreateFeedRequest, crate::latest::CreateFeedResponse> =
+            Method::new("/kontiki.v1.Feeds/CreateFeed");
+        pub const describe_feed: Method<crate::latest::DescribeFeedRequest, crate::latest::DescribeFeedResponse> =
+            Method::new("/kontiki.v1.Feeds/DescribeFeed");
+        pub const skip_feed_record: Method<crate::latest::SkipFeedRecordRequest, crate::latest::SkipFeedRecordResponse> =
+            Method::new("/kontiki.v1.Feeds/SkipFeedRecord");
     }
 }
 /// Generated client implementations.
@@ -12828,22 +7670,8 @@ pub mod mirrors_client {
             tonic::Response<crate::latest::SyncMirrorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Mirrors/SyncMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "SyncMirror"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::sync_mirror.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists the mirrors that the caller may describe, also promoted ones, in name order.
         pub async fn list_mirrors(
@@ -12853,22 +7681,8 @@ pub mod mirrors_client {
             tonic::Response<crate::latest::ListMirrorsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Mirrors/ListMirrors",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "ListMirrors"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_mirrors.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Copies a range of a partition's offsets, if it begins at the mirror's log end.
         pub async fn append_mirror(
@@ -12878,22 +7692,8 @@ pub mod mirrors_client {
             tonic::Response<crate::latest::AppendMirrorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Mirrors/AppendMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "AppendMirror"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::append_mirror.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Copies committed offsets of a consumer group. An offset is kept if the group has committed it
         /// in this cluster, or if it is a newer copy.
@@ -12904,22 +7704,8 @@ pub mod mirrors_client {
             tonic::Response<crate::latest::CopyOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Mirrors/CopyOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "CopyOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::copy_offsets.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Makes a mirror an ordinary topic, and returns when all its partitions accept writes.
         pub async fn promote_mirror(
@@ -12929,23 +7715,24 @@ pub mod mirrors_client {
             tonic::Response<crate::latest::PromoteMirrorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Mirrors/PromoteMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Mirrors", "PromoteMirror"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::promote_mirror.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const sync_mirror: Method<crate::latest::SyncMirrorRequest, crate::latest::SyncMirrorResponse> =
+            Method::new("/kontiki.v1.Mirrors/SyncMirror");
+        pub const list_mirrors: Method<crate::latest::ListMirrorsRequest, crate::latest::ListMirrorsResponse> =
+            Method::new("/kontiki.v1.Mirrors/ListMirrors");
+        pub const append_mirror: Method<crate::latest::AppendMirrorRequest, crate::latest::AppendMirrorResponse> =
+            Method::new("/kontiki.v1.Mirrors/AppendMirror");
+        pub const copy_offsets: Method<crate::latest::CopyOffsetsRequest, crate::latest::CopyOffsetsResponse> =
+            Method::new("/kontiki.v1.Mirrors/CopyOffsets");
+        pub const promote_mirror: Method<crate::latest::PromoteMirrorRequest, crate::latest::PromoteMirrorResponse> =
+            Method::new("/kontiki.v1.Mirrors/PromoteMirror");
     }
 }
 /// Generated client implementations.
@@ -13037,22 +7824,8 @@ pub mod topics_client {
             tonic::Response<crate::latest::CreateTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/CreateTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "CreateTopic"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_topic.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes a topic's settings. For a queue, use `Queue.AlterQueue`.
         pub async fn alter_topic(
@@ -13062,22 +7835,8 @@ pub mod topics_client {
             tonic::Response<crate::latest::AlterTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/AlterTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "AlterTopic"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_topic.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns a topic's settings, partitions, sizes and offsets. Also accepts a queue, and then
         /// returns the queue's settings.
@@ -13088,22 +7847,8 @@ pub mod topics_client {
             tonic::Response<crate::latest::DescribeTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/DescribeTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "DescribeTopic"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_topic.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists topics in name order, with pagination.
         pub async fn list_topics(
@@ -13113,22 +7858,8 @@ pub mod topics_client {
             tonic::Response<crate::latest::ListTopicsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/ListTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "ListTopics"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_topics.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a topic and its records. The name can be reused immediately; disk space is freed in the
         /// background. For a queue, use `Queue.DeleteQueue`.
@@ -13139,22 +7870,8 @@ pub mod topics_client {
             tonic::Response<crate::latest::DeleteTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/DeleteTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "DeleteTopic"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_topic.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Increases the number of partitions. This may change which partition a key maps to.
         pub async fn add_partitions(
@@ -13164,23 +7881,26 @@ pub mod topics_client {
             tonic::Response<crate::latest::AddPartitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/AddPartitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "AddPartitions"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::add_partitions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_topic: Method<crate::latest::CreateTopicRequest, crate::latest::CreateTopicResponse> =
+            Method::new("/kontiki.v1.Topics/CreateTopic");
+        pub const alter_topic: Method<crate::latest::AlterTopicRequest, crate::latest::AlterTopicResponse> =
+            Method::new("/kontiki.v1.Topics/AlterTopic");
+        pub const describe_topic: Method<crate::latest::DescribeTopicRequest, crate::latest::DescribeTopicResponse> =
+            Method::new("/kontiki.v1.Topics/DescribeTopic");
+        pub const list_topics: Method<crate::latest::ListTopicsRequest, crate::latest::ListTopicsResponse> =
+            Method::new("/kontiki.v1.Topics/ListTopics");
+        pub const delete_topic: Method<crate::latest::DeleteTopicRequest, crate::latest::DeleteTopicResponse> =
+            Method::new("/kontiki.v1.Topics/DeleteTopic");
+        pub const add_partitions: Method<crate::latest::AddPartitionsRequest, crate::latest::AddPartitionsResponse> =
+            Method::new("/kontiki.v1.Topics/AddPartitions");
     }
 }
 /// Generated client implementations.
@@ -13278,19 +7998,8 @@ pub mod access_client {
             tonic::Response<crate::latest::WhoAmIResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Access/WhoAmI");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Access", "WhoAmI"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::who_am_i.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn create_user(
             &mut self,
@@ -13299,22 +8008,8 @@ pub mod access_client {
             tonic::Response<crate::latest::CreateUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/CreateUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "CreateUser"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_user.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes a user. Users who authenticated with their password may always change that password.
         pub async fn alter_user(
@@ -13324,22 +8019,8 @@ pub mod access_client {
             tonic::Response<crate::latest::AlterUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/AlterUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "AlterUser"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_user.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes individual quota limits of a user and leaves the others unchanged.
         pub async fn alter_user_limits(
@@ -13349,22 +8030,8 @@ pub mod access_client {
             tonic::Response<crate::latest::AlterUserLimitsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/AlterUserLimits",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "AlterUserLimits"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_user_limits.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a user. Rules that refer to the user are kept.
         pub async fn delete_user(
@@ -13374,22 +8041,8 @@ pub mod access_client {
             tonic::Response<crate::latest::DeleteUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/DeleteUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "DeleteUser"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_user.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_users(
             &mut self,
@@ -13398,22 +8051,8 @@ pub mod access_client {
             tonic::Response<crate::latest::ListUsersResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/ListUsers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "ListUsers"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_users.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Creates an access key for an application. The secret is returned only once.
         pub async fn create_access_key(
@@ -13423,22 +8062,8 @@ pub mod access_client {
             tonic::Response<crate::latest::CreateAccessKeyResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/CreateAccessKey",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "CreateAccessKey"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_access_key.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn delete_access_key(
             &mut self,
@@ -13447,22 +8072,8 @@ pub mod access_client {
             tonic::Response<crate::latest::DeleteAccessKeyResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/DeleteAccessKey",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "DeleteAccessKey"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_access_key.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn create_role(
             &mut self,
@@ -13471,22 +8082,8 @@ pub mod access_client {
             tonic::Response<crate::latest::CreateRoleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/CreateRole",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "CreateRole"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_role.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a role. Fails if a user has the role or a rule refers to it.
         pub async fn delete_role(
@@ -13496,22 +8093,8 @@ pub mod access_client {
             tonic::Response<crate::latest::DeleteRoleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/DeleteRole",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "DeleteRole"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_role.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_roles(
             &mut self,
@@ -13520,22 +8103,8 @@ pub mod access_client {
             tonic::Response<crate::latest::ListRolesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/ListRoles",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "ListRoles"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_roles.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn add_rule(
             &mut self,
@@ -13544,21 +8113,8 @@ pub mod access_client {
             tonic::Response<crate::latest::AddRuleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/AddRule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Access", "AddRule"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::add_rule.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn delete_rule(
             &mut self,
@@ -13567,22 +8123,8 @@ pub mod access_client {
             tonic::Response<crate::latest::DeleteRuleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/DeleteRule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "DeleteRule"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_rule.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_rules(
             &mut self,
@@ -13591,23 +8133,42 @@ pub mod access_client {
             tonic::Response<crate::latest::ListRulesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/ListRules",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "ListRules"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_rules.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const who_am_i: Method<crate::latest::WhoAmIRequest, crate::latest::WhoAmIResponse> =
+            Method::new("/kontiki.v1.Access/WhoAmI");
+        pub const create_user: Method<crate::latest::CreateUserRequest, crate::latest::CreateUserResponse> =
+            Method::new("/kontiki.v1.Access/CreateUser");
+        pub const alter_user: Method<crate::latest::AlterUserRequest, crate::latest::AlterUserResponse> =
+            Method::new("/kontiki.v1.Access/AlterUser");
+        pub const alter_user_limits: Method<crate::latest::AlterUserLimitsRequest, crate::latest::AlterUserLimitsResponse> =
+            Method::new("/kontiki.v1.Access/AlterUserLimits");
+        pub const delete_user: Method<crate::latest::DeleteUserRequest, crate::latest::DeleteUserResponse> =
+            Method::new("/kontiki.v1.Access/DeleteUser");
+        pub const list_users: Method<crate::latest::ListUsersRequest, crate::latest::ListUsersResponse> =
+            Method::new("/kontiki.v1.Access/ListUsers");
+        pub const create_access_key: Method<crate::latest::CreateAccessKeyRequest, crate::latest::CreateAccessKeyResponse> =
+            Method::new("/kontiki.v1.Access/CreateAccessKey");
+        pub const delete_access_key: Method<crate::latest::DeleteAccessKeyRequest, crate::latest::DeleteAccessKeyResponse> =
+            Method::new("/kontiki.v1.Access/DeleteAccessKey");
+        pub const create_role: Method<crate::latest::CreateRoleRequest, crate::latest::CreateRoleResponse> =
+            Method::new("/kontiki.v1.Access/CreateRole");
+        pub const delete_role: Method<crate::latest::DeleteRoleRequest, crate::latest::DeleteRoleResponse> =
+            Method::new("/kontiki.v1.Access/DeleteRole");
+        pub const list_roles: Method<crate::latest::ListRolesRequest, crate::latest::ListRolesResponse> =
+            Method::new("/kontiki.v1.Access/ListRoles");
+        pub const add_rule: Method<crate::latest::AddRuleRequest, crate::latest::AddRuleResponse> =
+            Method::new("/kontiki.v1.Access/AddRule");
+        pub const delete_rule: Method<crate::latest::DeleteRuleRequest, crate::latest::DeleteRuleResponse> =
+            Method::new("/kontiki.v1.Access/DeleteRule");
+        pub const list_rules: Method<crate::latest::ListRulesRequest, crate::latest::ListRulesResponse> =
+            Method::new("/kontiki.v1.Access/ListRules");
     }
 }
 /// Generated client implementations.
@@ -13698,22 +8259,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::DescribeClusterResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/DescribeCluster",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "DescribeCluster"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_cluster.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns the queues, groups, subscriptions and transactions that need attention, among those
         /// that the client may describe. The console and the alerts show the same findings.
@@ -13724,22 +8271,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::DiagnoseResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/Diagnose",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "Diagnose"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::diagnose.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster
         /// members adds itself when it starts.
@@ -13750,22 +8283,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::AddNodeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/AddNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "AddNode"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::add_node.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Removes a node, after moving its shards to other nodes. Returns once the removal has started;
         /// DescribeCluster shows the progress. Fails if too few nodes would remain.
@@ -13776,22 +8295,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::RemoveNodeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/RemoveNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "RemoveNode"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::remove_node.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Cancels the removal of a node. The node keeps the shards that have not moved yet.
         pub async fn keep_node(
@@ -13801,22 +8306,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::KeepNodeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/KeepNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "KeepNode"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::keep_node.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Moves a shard's replicas to the given nodes. New replicas catch up before old ones are removed.
         pub async fn move_shard(
@@ -13826,22 +8317,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::MoveShardResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/MoveShard",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "MoveShard"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::move_shard.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Requests that a shard's leader transfer its leadership to another replica.
         pub async fn transfer_leadership(
@@ -13851,22 +8328,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::TransferLeadershipResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/TransferLeadership",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "TransferLeadership"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::transfer_leadership.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
         /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
@@ -13879,22 +8342,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::AddShardsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/AddShards",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "AddShards"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::add_shards.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
         pub async fn rebalance(
@@ -13904,22 +8353,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::RebalanceResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/Rebalance",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "Rebalance"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::rebalance.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
         /// in the background; ListPartitionMoves has its progress and outcome. If the partition is already
@@ -13932,22 +8367,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::MovePartitionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/MovePartition",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "MovePartition"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::move_partition.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns the unfinished partition moves, or the last move of each partition of one topic.
         pub async fn list_partition_moves(
@@ -13957,22 +8378,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::ListPartitionMovesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/ListPartitionMoves",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "ListPartitionMoves"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_partition_moves.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Cancels partition moves. A partition that has already switched to its target stays there.
         pub async fn cancel_partition_moves(
@@ -13982,22 +8389,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::CancelPartitionMovesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/CancelPartitionMoves",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "CancelPartitionMoves"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::cancel_partition_moves.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Starts the moves that distribute the bytes and the number of partitions evenly across the
         /// shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
@@ -14009,22 +8402,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::RebalancePartitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/RebalancePartitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "RebalancePartitions"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::rebalance_partitions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
         /// feature level 9.
@@ -14035,22 +8414,8 @@ pub mod cluster_client {
             tonic::Response<crate::latest::SetAutopilotResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/SetAutopilot",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "SetAutopilot"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::set_autopilot.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Raises the feature level, enabling features that older releases do not support. Every node must
         /// support the level; otherwise the call fails with CONFLICT (code 207) and names a node that does
@@ -14062,22 +8427,43 @@ pub mod cluster_client {
             tonic::Response<crate::latest::RaiseFeatureLevelResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/RaiseFeatureLevel",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "RaiseFeatureLevel"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::raise_feature_level.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const describe_cluster: Method<crate::latest::DescribeClusterRequest, crate::latest::DescribeClusterResponse> =
+            Method::new("/kontiki.v1.Cluster/DescribeCluster");
+        pub const diagnose: Method<crate::latest::DiagnoseRequest, crate::latest::DiagnoseResponse> =
+            Method::new("/kontiki.v1.Cluster/Diagnose");
+        pub const add_node: Method<crate::latest::AddNodeRequest, crate::latest::AddNodeResponse> =
+            Method::new("/kontiki.v1.Cluster/AddNode");
+        pub const remove_node: Method<crate::latest::RemoveNodeRequest, crate::latest::RemoveNodeResponse> =
+            Method::new("/kontiki.v1.Cluster/RemoveNode");
+        pub const keep_node: Method<crate::latest::KeepNodeRequest, crate::latest::KeepNodeResponse> =
+            Method::new("/kontiki.v1.Cluster/KeepNode");
+        pub const move_shard: Method<crate::latest::MoveShardRequest, crate::latest::MoveShardResponse> =
+            Method::new("/kontiki.v1.Cluster/MoveShard");
+        pub const transfer_leadership: Method<crate::latest::TransferLeadershipRequest, crate::latest::TransferLeadershipResponse> =
+            Method::new("/kontiki.v1.Cluster/TransferLeadership");
+        pub const add_shards: Method<crate::latest::AddShardsRequest, crate::latest::AddShardsResponse> =
+            Method::new("/kontiki.v1.Cluster/AddShards");
+        pub const rebalance: Method<crate::latest::RebalanceRequest, crate::latest::RebalanceResponse> =
+            Method::new("/kontiki.v1.Cluster/Rebalance");
+        pub const move_partition: Method<crate::latest::MovePartitionRequest, crate::latest::MovePartitionResponse> =
+            Method::new("/kontiki.v1.Cluster/MovePartition");
+        pub const list_partition_moves: Method<crate::latest::ListPartitionMovesRequest, crate::latest::ListPartitionMovesResponse> =
+            Method::new("/kontiki.v1.Cluster/ListPartitionMoves");
+        pub const cancel_partition_moves: Method<crate::latest::CancelPartitionMovesRequest, crate::latest::CancelPartitionMovesResponse> =
+            Method::new("/kontiki.v1.Cluster/CancelPartitionMoves");
+        pub const rebalance_partitions: Method<crate::latest::RebalancePartitionsRequest, crate::latest::RebalancePartitionsResponse> =
+            Method::new("/kontiki.v1.Cluster/RebalancePartitions");
+        pub const set_autopilot: Method<crate::latest::SetAutopilotRequest, crate::latest::SetAutopilotResponse> =
+            Method::new("/kontiki.v1.Cluster/SetAutopilot");
+        pub const raise_feature_level: Method<crate::latest::RaiseFeatureLevelRequest, crate::latest::RaiseFeatureLevelResponse> =
+            Method::new("/kontiki.v1.Cluster/RaiseFeatureLevel");
     }
 }

@@ -318,22 +318,8 @@ pub mod backup_client {
             tonic::Response<super::BeginBackupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/BeginBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "BeginBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::begin_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Keeps the shard copies of a backup from expiring. Fails with NOT_FOUND (code 1081) if a node
         /// has lost its copies, in which case the backup cannot be completed.
@@ -344,22 +330,8 @@ pub mod backup_client {
             tonic::Response<super::KeepBackupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/KeepBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "KeepBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::keep_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streams the copy of one shard.
         pub async fn read_backup(
@@ -394,22 +366,8 @@ pub mod backup_client {
             tonic::Response<super::EndBackupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/EndBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "EndBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::end_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
         /// the newest reported time. Requires feature level 8.
@@ -420,22 +378,8 @@ pub mod backup_client {
             tonic::Response<super::RecordBackupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/RecordBackup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "RecordBackup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::record_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Prepares a new cluster for a restore, or returns the progress of a restore already started.
         /// Fails with CONFLICT (code 291) if the cluster has been used, has a different number of shards,
@@ -447,22 +391,8 @@ pub mod backup_client {
             tonic::Response<super::BeginRestoreResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/BeginRestore",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "BeginRestore"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::begin_restore.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Writes the rows of the next BackupPart to a shard. Parts that were already restored are
         /// ignored.
@@ -473,22 +403,8 @@ pub mod backup_client {
             tonic::Response<super::RestorePartResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/RestorePart",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "RestorePart"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::restore_part.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Completes the restore after the last part. The cluster then serves the restored data.
         pub async fn finish_restore(
@@ -498,23 +414,28 @@ pub mod backup_client {
             tonic::Response<super::FinishRestoreResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Backup/FinishRestore",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Backup", "FinishRestore"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::finish_restore.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const begin_backup: Method<super::super::BeginBackupRequest, super::super::BeginBackupResponse> =
+            Method::new("/kontiki.v1.Backup/BeginBackup");
+        pub const keep_backup: Method<super::super::KeepBackupRequest, super::super::KeepBackupResponse> =
+            Method::new("/kontiki.v1.Backup/KeepBackup");
+        pub const end_backup: Method<super::super::EndBackupRequest, super::super::EndBackupResponse> =
+            Method::new("/kontiki.v1.Backup/EndBackup");
+        pub const record_backup: Method<super::super::RecordBackupRequest, super::super::RecordBackupResponse> =
+            Method::new("/kontiki.v1.Backup/RecordBackup");
+        pub const begin_restore: Method<super::super::BeginRestoreRequest, super::super::BeginRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/BeginRestore");
+        pub const restore_part: Method<super::super::RestorePartRequest, super::super::RestorePartResponse> =
+            Method::new("/kontiki.v1.Backup/RestorePart");
+        pub const finish_restore: Method<super::super::FinishRestoreRequest, super::super::FinishRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/FinishRestore");
     }
 }
 /// Generated server implementations.
@@ -682,94 +603,30 @@ pub mod backup_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Backup/BeginBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct BeginBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::BeginBackupRequest>
-                    for BeginBackupSvc<T> {
-                        type Response = super::BeginBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BeginBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::begin_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BeginBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::BeginBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::begin_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/KeepBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct KeepBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::KeepBackupRequest>
-                    for KeepBackupSvc<T> {
-                        type Response = super::KeepBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::KeepBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::keep_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KeepBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::KeepBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::keep_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/ReadBackup" => {
                     #[allow(non_camel_case_types)]
@@ -818,227 +675,44 @@ pub mod backup_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Backup/EndBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct EndBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::EndBackupRequest>
-                    for EndBackupSvc<T> {
-                        type Response = super::EndBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::EndBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::end_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = EndBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::EndBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::end_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/RecordBackup" => {
-                    #[allow(non_camel_case_types)]
-                    struct RecordBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::RecordBackupRequest>
-                    for RecordBackupSvc<T> {
-                        type Response = super::RecordBackupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RecordBackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::record_backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RecordBackupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::RecordBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::record_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/BeginRestore" => {
-                    #[allow(non_camel_case_types)]
-                    struct BeginRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::BeginRestoreRequest>
-                    for BeginRestoreSvc<T> {
-                        type Response = super::BeginRestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BeginRestoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::begin_restore(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BeginRestoreSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::BeginRestoreRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::begin_restore(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/RestorePart" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestorePartSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::RestorePartRequest>
-                    for RestorePartSvc<T> {
-                        type Response = super::RestorePartResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestorePartRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::restore_part(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestorePartSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::RestorePartRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::restore_part(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Backup/FinishRestore" => {
-                    #[allow(non_camel_case_types)]
-                    struct FinishRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::FinishRestoreRequest>
-                    for FinishRestoreSvc<T> {
-                        type Response = super::FinishRestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FinishRestoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::finish_restore(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FinishRestoreSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::FinishRestoreRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::finish_restore(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -2064,19 +1738,8 @@ pub mod log_client {
             tonic::Response<super::MetadataResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Metadata");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Metadata"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::metadata.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
         /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
@@ -2087,19 +1750,8 @@ pub mod log_client {
             tonic::Response<super::ProduceResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Produce");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Produce"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::produce.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
@@ -2141,19 +1793,8 @@ pub mod log_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
         ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/Fetch");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Fetch"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::fetch.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streams records. The client opens partitions and grants credit in bytes; the server sends
         /// records as they arrive, within the credit (but always at least one batch while any credit is
@@ -2194,22 +1835,8 @@ pub mod log_client {
             tonic::Response<super::ListOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/ListOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "ListOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_offsets.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
         /// its epoch, which fences the previous producer.
@@ -2220,22 +1847,8 @@ pub mod log_client {
             tonic::Response<super::InitProducerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/InitProducer",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "InitProducer"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::init_producer.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes all records of a partition below an offset.
         pub async fn delete_records(
@@ -2245,23 +1858,26 @@ pub mod log_client {
             tonic::Response<super::DeleteRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Log/DeleteRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Log", "DeleteRecords"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_records.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const metadata: Method<super::super::MetadataRequest, super::super::MetadataResponse> =
+            Method::new("/kontiki.v1.Log/Metadata");
+        pub const produce: Method<super::super::ProduceRequest, super::super::ProduceResponse> =
+            Method::new("/kontiki.v1.Log/Produce");
+        pub const fetch: Method<super::super::FetchRequest, super::super::FetchResponse> =
+            Method::new("/kontiki.v1.Log/Fetch");
+        pub const list_offsets: Method<super::super::ListOffsetsRequest, super::super::ListOffsetsResponse> =
+            Method::new("/kontiki.v1.Log/ListOffsets");
+        pub const init_producer: Method<super::super::InitProducerRequest, super::super::InitProducerResponse> =
+            Method::new("/kontiki.v1.Log/InitProducer");
+        pub const delete_records: Method<super::super::DeleteRecordsRequest, super::super::DeleteRecordsResponse> =
+            Method::new("/kontiki.v1.Log/DeleteRecords");
     }
 }
 /// Generated server implementations.
@@ -2465,92 +2081,30 @@ pub mod log_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Log/Metadata" => {
-                    #[allow(non_camel_case_types)]
-                    struct MetadataSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::MetadataRequest>
-                    for MetadataSvc<T> {
-                        type Response = super::MetadataResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MetadataRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::metadata(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MetadataSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::MetadataRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::metadata(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/Produce" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProduceSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ProduceRequest>
-                    for ProduceSvc<T> {
-                        type Response = super::ProduceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProduceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::produce(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProduceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ProduceRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::produce(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/ProduceStream" => {
                     #[allow(non_camel_case_types)]
@@ -2599,47 +2153,12 @@ pub mod log_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Log/Fetch" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest>
-                    for FetchSvc<T> {
-                        type Response = super::FetchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::fetch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::FetchRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::fetch(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/FetchStream" => {
                     #[allow(non_camel_case_types)]
@@ -2690,133 +2209,28 @@ pub mod log_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Log/ListOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListOffsetsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest>
-                    for ListOffsetsSvc<T> {
-                        type Response = super::ListOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::list_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListOffsetsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::list_offsets(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/InitProducer" => {
-                    #[allow(non_camel_case_types)]
-                    struct InitProducerSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::InitProducerRequest>
-                    for InitProducerSvc<T> {
-                        type Response = super::InitProducerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InitProducerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::init_producer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InitProducerSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::InitProducerRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::init_producer(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Log/DeleteRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteRecordsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::DeleteRecordsRequest>
-                    for DeleteRecordsSvc<T> {
-                        type Response = super::DeleteRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::delete_records(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteRecordsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteRecordsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::delete_records(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -3462,22 +2876,8 @@ pub mod events_client {
             tonic::Response<super::CreateStoreResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Events/CreateStore",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Events", "CreateStore"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_store.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Appends events atomically, if all conditions hold. Otherwise it fails with CONFLICT (code 1130),
         /// and the message has the expected and actual values. If all events have ids, a retry is safe
@@ -3486,19 +2886,8 @@ pub mod events_client {
             &mut self,
             request: impl tonic::IntoRequest<super::AppendRequest>,
         ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Events/Append");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Events", "Append"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::append.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Performs independent appends in order. Each has its own result, with conflicts as fields.
         pub async fn append_batch(
@@ -3508,22 +2897,8 @@ pub mod events_client {
             tonic::Response<super::AppendBatchResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Events/AppendBatch",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Events", "AppendBatch"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::append_batch.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns one page of events. It includes every append that was acknowledged before the call.
         pub async fn read(
@@ -3533,19 +2908,8 @@ pub mod events_client {
             tonic::Response<super::ReadEventsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Events/Read");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Events", "Read"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::read.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns stored events, then new ones as they are appended. A slow client is slowed down, never
         /// dropped. After an error, subscribe again with the last `next` and `live_from`.
@@ -3581,22 +2945,8 @@ pub mod events_client {
             tonic::Response<super::DescribeStreamResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Events/DescribeStream",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Events", "DescribeStream"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_stream.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes the limits of a stream, which need not exist yet.
         pub async fn alter_stream(
@@ -3606,22 +2956,8 @@ pub mod events_client {
             tonic::Response<super::AlterStreamResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Events/AlterStream",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Events", "AlterStream"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_stream.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a stream's events.
         pub async fn delete_stream(
@@ -3631,23 +2967,28 @@ pub mod events_client {
             tonic::Response<super::DeleteStreamResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Events/DeleteStream",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Events", "DeleteStream"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_stream.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_store: Method<super::super::CreateStoreRequest, super::super::CreateStoreResponse> =
+            Method::new("/kontiki.v1.Events/CreateStore");
+        pub const append: Method<super::super::AppendRequest, super::super::AppendResponse> =
+            Method::new("/kontiki.v1.Events/Append");
+        pub const append_batch: Method<super::super::AppendBatchRequest, super::super::AppendBatchResponse> =
+            Method::new("/kontiki.v1.Events/AppendBatch");
+        pub const read: Method<super::super::ReadEventsRequest, super::super::ReadEventsResponse> =
+            Method::new("/kontiki.v1.Events/Read");
+        pub const describe_stream: Method<super::super::DescribeStreamRequest, super::super::DescribeStreamResponse> =
+            Method::new("/kontiki.v1.Events/DescribeStream");
+        pub const alter_stream: Method<super::super::AlterStreamRequest, super::super::AlterStreamResponse> =
+            Method::new("/kontiki.v1.Events/AlterStream");
+        pub const delete_stream: Method<super::super::DeleteStreamRequest, super::super::DeleteStreamResponse> =
+            Method::new("/kontiki.v1.Events/DeleteStream");
     }
 }
 /// Generated server implementations.
@@ -3812,182 +3153,46 @@ pub mod events_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Events/CreateStore" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateStoreSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<super::CreateStoreRequest>
-                    for CreateStoreSvc<T> {
-                        type Response = super::CreateStoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateStoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::create_store(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateStoreSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CreateStoreRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::create_store(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/Append" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendSvc<T: Events>(pub Arc<T>);
-                    impl<T: Events> tonic::server::UnaryService<super::AppendRequest>
-                    for AppendSvc<T> {
-                        type Response = super::AppendResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AppendRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::append(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AppendRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::append(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/AppendBatch" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendBatchSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<super::AppendBatchRequest>
-                    for AppendBatchSvc<T> {
-                        type Response = super::AppendBatchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AppendBatchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::append_batch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendBatchSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AppendBatchRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::append_batch(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/Read" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadSvc<T: Events>(pub Arc<T>);
-                    impl<T: Events> tonic::server::UnaryService<super::ReadEventsRequest>
-                    for ReadSvc<T> {
-                        type Response = super::ReadEventsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadEventsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::read(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReadEventsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::read(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/Subscribe" => {
                     #[allow(non_camel_case_types)]
@@ -4037,139 +3242,28 @@ pub mod events_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Events/DescribeStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeStreamSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<super::DescribeStreamRequest>
-                    for DescribeStreamSvc<T> {
-                        type Response = super::DescribeStreamResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeStreamRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::describe_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeStreamSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeStreamRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::describe_stream(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/AlterStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterStreamSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<super::AlterStreamRequest>
-                    for AlterStreamSvc<T> {
-                        type Response = super::AlterStreamResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterStreamRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::alter_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterStreamSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AlterStreamRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::alter_stream(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Events/DeleteStream" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteStreamSvc<T: Events>(pub Arc<T>);
-                    impl<
-                        T: Events,
-                    > tonic::server::UnaryService<super::DeleteStreamRequest>
-                    for DeleteStreamSvc<T> {
-                        type Response = super::DeleteStreamResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteStreamRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Events>::delete_stream(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteStreamSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteStreamRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Events>::delete_stream(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -4615,22 +3709,8 @@ pub mod pub_sub_client {
             tonic::Response<super::CreateSubscriptionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.PubSub/CreateSubscription",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.PubSub", "CreateSubscription"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_subscription.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a durable subscription and its positions. An attached consumer is notified.
         pub async fn delete_subscription(
@@ -4640,22 +3720,8 @@ pub mod pub_sub_client {
             tonic::Response<super::DeleteSubscriptionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.PubSub/DeleteSubscription",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.PubSub", "DeleteSubscription"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_subscription.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists durable subscriptions, with pagination, and the active subscriptions of all responding
         /// nodes.
@@ -4666,23 +3732,20 @@ pub mod pub_sub_client {
             tonic::Response<super::ListSubscriptionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.PubSub/ListSubscriptions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.PubSub", "ListSubscriptions"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_subscriptions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_subscription: Method<super::super::CreateSubscriptionRequest, super::super::CreateSubscriptionResponse> =
+            Method::new("/kontiki.v1.PubSub/CreateSubscription");
+        pub const delete_subscription: Method<super::super::DeleteSubscriptionRequest, super::super::DeleteSubscriptionResponse> =
+            Method::new("/kontiki.v1.PubSub/DeleteSubscription");
+        pub const list_subscriptions: Method<super::super::ListSubscriptionsRequest, super::super::ListSubscriptionsResponse> =
+            Method::new("/kontiki.v1.PubSub/ListSubscriptions");
     }
 }
 /// Generated server implementations.
@@ -4818,6 +3881,14 @@ pub mod pub_sub_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.PubSub/Subscribe" => {
                     #[allow(non_camel_case_types)]
@@ -4868,139 +3939,28 @@ pub mod pub_sub_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.PubSub/CreateSubscription" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateSubscriptionSvc<T: PubSub>(pub Arc<T>);
-                    impl<
-                        T: PubSub,
-                    > tonic::server::UnaryService<super::CreateSubscriptionRequest>
-                    for CreateSubscriptionSvc<T> {
-                        type Response = super::CreateSubscriptionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateSubscriptionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PubSub>::create_subscription(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateSubscriptionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CreateSubscriptionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PubSub>::create_subscription(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.PubSub/DeleteSubscription" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSubscriptionSvc<T: PubSub>(pub Arc<T>);
-                    impl<
-                        T: PubSub,
-                    > tonic::server::UnaryService<super::DeleteSubscriptionRequest>
-                    for DeleteSubscriptionSvc<T> {
-                        type Response = super::DeleteSubscriptionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteSubscriptionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PubSub>::delete_subscription(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSubscriptionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteSubscriptionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PubSub>::delete_subscription(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.PubSub/ListSubscriptions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSubscriptionsSvc<T: PubSub>(pub Arc<T>);
-                    impl<
-                        T: PubSub,
-                    > tonic::server::UnaryService<super::ListSubscriptionsRequest>
-                    for ListSubscriptionsSvc<T> {
-                        type Response = super::ListSubscriptionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSubscriptionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PubSub>::list_subscriptions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSubscriptionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListSubscriptionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PubSub>::list_subscriptions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -6113,22 +5073,8 @@ pub mod queue_client {
             tonic::Response<super::CreateQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/CreateQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "CreateQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes a queue's settings. `fifo` cannot be changed, and `priority_max` can only be raised.
         pub async fn alter_queue(
@@ -6138,22 +5084,8 @@ pub mod queue_client {
             tonic::Response<super::AlterQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/AlterQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "AlterQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns a queue's settings and statistics.
         pub async fn describe_queue(
@@ -6163,22 +5095,8 @@ pub mod queue_client {
             tonic::Response<super::DescribeQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/DescribeQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "DescribeQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists queues in name order, with pagination.
         pub async fn list_queues(
@@ -6188,22 +5106,8 @@ pub mod queue_client {
             tonic::Response<super::ListQueuesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/ListQueues",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "ListQueues"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_queues.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a queue and its messages. The name can be reused immediately.
         pub async fn delete_queue(
@@ -6213,22 +5117,8 @@ pub mod queue_client {
             tonic::Response<super::DeleteQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/DeleteQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "DeleteQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
         /// kept, unless the queue has purge_scope=all.
@@ -6240,22 +5130,8 @@ pub mod queue_client {
             tonic::Response<super::PurgeQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/PurgeQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "PurgeQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::purge_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Moves messages from a queue (typically a dead-letter queue) to another queue, or back to their
         /// source queues. Streams progress until it completes. Canceling the call cancels the redrive;
@@ -6291,22 +5167,8 @@ pub mod queue_client {
             tonic::Response<super::StartRedriveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/StartRedrive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "StartRedrive"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::start_redrive.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists the last ten redrives of a queue, newest first.
         pub async fn list_redrives(
@@ -6316,22 +5178,8 @@ pub mod queue_client {
             tonic::Response<super::ListRedrivesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/ListRedrives",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "ListRedrives"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_redrives.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Describes a redrive. Fails with NOT_FOUND (code 1023) if it does not exist or is no longer
         /// retained.
@@ -6342,22 +5190,8 @@ pub mod queue_client {
             tonic::Response<super::DescribeRedriveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/DescribeRedrive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "DescribeRedrive"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_redrive.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Cancels a running redrive: its status becomes CANCELLING and then CANCELLED. Messages already
         /// moved are not moved back.
@@ -6368,22 +5202,8 @@ pub mod queue_client {
             tonic::Response<super::CancelRedriveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/CancelRedrive",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "CancelRedrive"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::cancel_redrive.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Sends messages to one queue, atomically: all are stored or none. Returns when a quorum has them
         /// on disk.
@@ -6391,19 +5211,8 @@ pub mod queue_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SendRequest>,
         ) -> std::result::Result<tonic::Response<super::SendResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Send");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Send"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::send.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streaming version of Send. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Messages sent to one queue on one stream are
@@ -6443,19 +5252,8 @@ pub mod queue_client {
             tonic::Response<super::ReceiveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Receive");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Receive"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::receive.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Receive with an attempt id, which makes retries safe. A retry with the same id within five
         /// minutes returns the same messages and receipts, except those already settled or extended, and
@@ -6467,22 +5265,8 @@ pub mod queue_client {
             tonic::Response<super::ReceiveResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/ReceiveAttempt",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "ReceiveAttempt"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::receive_attempt.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streams messages. The client grants credit (a number of messages) and settles messages on the
         /// same stream. When the stream ends, unsettled messages are released immediately. They count as
@@ -6522,99 +5306,82 @@ pub mod queue_client {
             &mut self,
             request: impl tonic::IntoRequest<super::AcknowledgeRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Queue/Acknowledge",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Queue", "Acknowledge"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::acknowledge.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Releases messages for redelivery.
         pub async fn release(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Release");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Release"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::release.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
         pub async fn reject(
             &mut self,
             request: impl tonic::IntoRequest<super::RejectRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Reject");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Reject"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::reject.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Extends the leases of messages.
         pub async fn extend(
             &mut self,
             request: impl tonic::IntoRequest<super::ExtendRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Extend");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Extend"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::extend.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns messages without leasing them, oldest first, with pagination.
         pub async fn peek(
             &mut self,
             request: impl tonic::IntoRequest<super::PeekRequest>,
         ) -> std::result::Result<tonic::Response<super::PeekResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Peek");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Peek"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::peek.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_queue: Method<super::super::CreateQueueRequest, super::super::CreateQueueResponse> =
+            Method::new("/kontiki.v1.Queue/CreateQueue");
+        pub const alter_queue: Method<super::super::AlterQueueRequest, super::super::AlterQueueResponse> =
+            Method::new("/kontiki.v1.Queue/AlterQueue");
+        pub const describe_queue: Method<super::super::DescribeQueueRequest, super::super::DescribeQueueResponse> =
+            Method::new("/kontiki.v1.Queue/DescribeQueue");
+        pub const list_queues: Method<super::super::ListQueuesRequest, super::super::ListQueuesResponse> =
+            Method::new("/kontiki.v1.Queue/ListQueues");
+        pub const delete_queue: Method<super::super::DeleteQueueRequest, super::super::DeleteQueueResponse> =
+            Method::new("/kontiki.v1.Queue/DeleteQueue");
+        pub const purge_queue: Method<super::super::PurgeQueueRequest, super::super::PurgeQueueResponse> =
+            Method::new("/kontiki.v1.Queue/PurgeQueue");
+        pub const start_redrive: Method<super::super::RedriveRequest, super::super::StartRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/StartRedrive");
+        pub const list_redrives: Method<super::super::ListRedrivesRequest, super::super::ListRedrivesResponse> =
+            Method::new("/kontiki.v1.Queue/ListRedrives");
+        pub const describe_redrive: Method<super::super::DescribeRedriveRequest, super::super::DescribeRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/DescribeRedrive");
+        pub const cancel_redrive: Method<super::super::CancelRedriveRequest, super::super::CancelRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/CancelRedrive");
+        pub const send: Method<super::super::SendRequest, super::super::SendResponse> =
+            Method::new("/kontiki.v1.Queue/Send");
+        pub const receive: Method<super::super::ReceiveRequest, super::super::ReceiveResponse> =
+            Method::new("/kontiki.v1.Queue/Receive");
+        pub const receive_attempt: Method<super::super::ReceiveAttemptRequest, super::super::ReceiveResponse> =
+            Method::new("/kontiki.v1.Queue/ReceiveAttempt");
+        pub const acknowledge: Method<super::super::AcknowledgeRequest, super::super::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Acknowledge");
+        pub const release: Method<super::super::ReleaseRequest, super::super::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Release");
+        pub const reject: Method<super::super::RejectRequest, super::super::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Reject");
+        pub const extend: Method<super::super::ExtendRequest, super::super::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Extend");
+        pub const peek: Method<super::super::PeekRequest, super::super::PeekResponse> =
+            Method::new("/kontiki.v1.Queue/Peek");
     }
 }
 /// Generated server implementations.
@@ -6893,266 +5660,62 @@ pub mod queue_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Queue/CreateQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::CreateQueueRequest>
-                    for CreateQueueSvc<T> {
-                        type Response = super::CreateQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::create_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CreateQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::create_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/AlterQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::AlterQueueRequest>
-                    for AlterQueueSvc<T> {
-                        type Response = super::AlterQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::alter_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AlterQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::alter_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/DescribeQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::DescribeQueueRequest>
-                    for DescribeQueueSvc<T> {
-                        type Response = super::DescribeQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::describe_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::describe_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/ListQueues" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListQueuesSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::ListQueuesRequest>
-                    for ListQueuesSvc<T> {
-                        type Response = super::ListQueuesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListQueuesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::list_queues(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListQueuesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListQueuesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::list_queues(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/DeleteQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::DeleteQueueRequest>
-                    for DeleteQueueSvc<T> {
-                        type Response = super::DeleteQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::delete_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::delete_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/PurgeQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct PurgeQueueSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::PurgeQueueRequest>
-                    for PurgeQueueSvc<T> {
-                        type Response = super::PurgeQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PurgeQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::purge_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PurgeQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::PurgeQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::purge_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Redrive" => {
                     #[allow(non_camel_case_types)]
@@ -7201,225 +5764,44 @@ pub mod queue_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Queue/StartRedrive" => {
-                    #[allow(non_camel_case_types)]
-                    struct StartRedriveSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::RedriveRequest>
-                    for StartRedriveSvc<T> {
-                        type Response = super::StartRedriveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RedriveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::start_redrive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StartRedriveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::RedriveRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::start_redrive(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/ListRedrives" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRedrivesSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::ListRedrivesRequest>
-                    for ListRedrivesSvc<T> {
-                        type Response = super::ListRedrivesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRedrivesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::list_redrives(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRedrivesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListRedrivesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::list_redrives(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/DescribeRedrive" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeRedriveSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::DescribeRedriveRequest>
-                    for DescribeRedriveSvc<T> {
-                        type Response = super::DescribeRedriveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeRedriveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::describe_redrive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeRedriveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeRedriveRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::describe_redrive(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/CancelRedrive" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelRedriveSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::CancelRedriveRequest>
-                    for CancelRedriveSvc<T> {
-                        type Response = super::CancelRedriveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelRedriveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::cancel_redrive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelRedriveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CancelRedriveRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::cancel_redrive(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Send" => {
-                    #[allow(non_camel_case_types)]
-                    struct SendSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::SendRequest>
-                    for SendSvc<T> {
-                        type Response = super::SendResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SendRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::send(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SendSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::SendRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::send(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/SendStream" => {
                     #[allow(non_camel_case_types)]
@@ -7466,92 +5848,20 @@ pub mod queue_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Queue/Receive" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReceiveSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::ReceiveRequest>
-                    for ReceiveSvc<T> {
-                        type Response = super::ReceiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReceiveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::receive(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReceiveSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReceiveRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::receive(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/ReceiveAttempt" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReceiveAttemptSvc<T: Queue>(pub Arc<T>);
-                    impl<
-                        T: Queue,
-                    > tonic::server::UnaryService<super::ReceiveAttemptRequest>
-                    for ReceiveAttemptSvc<T> {
-                        type Response = super::ReceiveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReceiveAttemptRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::receive_attempt(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReceiveAttemptSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReceiveAttemptRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::receive_attempt(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/StreamingReceive" => {
                     #[allow(non_camel_case_types)]
@@ -7602,219 +5912,44 @@ pub mod queue_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Queue/Acknowledge" => {
-                    #[allow(non_camel_case_types)]
-                    struct AcknowledgeSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::AcknowledgeRequest>
-                    for AcknowledgeSvc<T> {
-                        type Response = super::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AcknowledgeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::acknowledge(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AcknowledgeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AcknowledgeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::acknowledge(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Release" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::ReleaseRequest>
-                    for ReleaseSvc<T> {
-                        type Response = super::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::release(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReleaseRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::release(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Reject" => {
-                    #[allow(non_camel_case_types)]
-                    struct RejectSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::RejectRequest>
-                    for RejectSvc<T> {
-                        type Response = super::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RejectRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::reject(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RejectSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::RejectRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::reject(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Extend" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExtendSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::ExtendRequest>
-                    for ExtendSvc<T> {
-                        type Response = super::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ExtendRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::extend(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExtendSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ExtendRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::extend(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Queue/Peek" => {
-                    #[allow(non_camel_case_types)]
-                    struct PeekSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::UnaryService<super::PeekRequest>
-                    for PeekSvc<T> {
-                        type Response = super::PeekResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PeekRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Queue>::peek(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PeekSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::PeekRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Queue>::peek(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -8320,22 +6455,8 @@ pub mod exchanges_client {
             tonic::Response<super::CreateExchangeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Exchanges/CreateExchange",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Exchanges", "CreateExchange"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_exchange.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes an exchange and all bindings from and to it.
         pub async fn delete_exchange(
@@ -8345,22 +6466,8 @@ pub mod exchanges_client {
             tonic::Response<super::DeleteExchangeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Exchanges/DeleteExchange",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Exchanges", "DeleteExchange"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_exchange.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists exchanges in name order, with pagination.
         pub async fn list_exchanges(
@@ -8370,22 +6477,8 @@ pub mod exchanges_client {
             tonic::Response<super::ListExchangesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Exchanges/ListExchanges",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Exchanges", "ListExchanges"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_exchanges.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns an exchange's definition and number of bindings.
         pub async fn describe_exchange(
@@ -8395,22 +6488,8 @@ pub mod exchanges_client {
             tonic::Response<super::DescribeExchangeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Exchanges/DescribeExchange",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Exchanges", "DescribeExchange"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_exchange.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Binds a queue or another exchange to an exchange. The binding is in effect on every node when
         /// the call returns. Succeeds without changes if the binding exists. If bindings form a cycle, a
@@ -8419,43 +6498,16 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::BindRequest>,
         ) -> std::result::Result<tonic::Response<super::BindResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Exchanges/Bind",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Exchanges", "Bind"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::bind.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Removes a binding.
         pub async fn unbind(
             &mut self,
             request: impl tonic::IntoRequest<super::UnbindRequest>,
         ) -> std::result::Result<tonic::Response<super::UnbindResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Exchanges/Unbind",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Exchanges", "Unbind"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::unbind.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists bindings in id order, with pagination.
         pub async fn list_bindings(
@@ -8465,22 +6517,8 @@ pub mod exchanges_client {
             tonic::Response<super::ListBindingsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Exchanges/ListBindings",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Exchanges", "ListBindings"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_bindings.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Publishes messages to one exchange. Returns when a quorum of each destination queue has the
         /// messages on disk. Messages succeed or fail individually: check every result.
@@ -8491,22 +6529,8 @@ pub mod exchanges_client {
             tonic::Response<super::PublishResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Exchanges/Publish",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Exchanges", "Publish"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::publish.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Streaming version of Publish. Each queue stores the messages of one stream in request order,
         /// even across exchanges, except for messages that fail. Responses are sent in request order too.
@@ -8537,6 +6561,27 @@ pub mod exchanges_client {
                 .insert(GrpcMethod::new("kontiki.v1.Exchanges", "PublishStream"));
             self.inner.streaming(req, path, codec).await
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_exchange: Method<super::super::CreateExchangeRequest, super::super::CreateExchangeResponse> =
+            Method::new("/kontiki.v1.Exchanges/CreateExchange");
+        pub const delete_exchange: Method<super::super::DeleteExchangeRequest, super::super::DeleteExchangeResponse> =
+            Method::new("/kontiki.v1.Exchanges/DeleteExchange");
+        pub const list_exchanges: Method<super::super::ListExchangesRequest, super::super::ListExchangesResponse> =
+            Method::new("/kontiki.v1.Exchanges/ListExchanges");
+        pub const describe_exchange: Method<super::super::DescribeExchangeRequest, super::super::DescribeExchangeResponse> =
+            Method::new("/kontiki.v1.Exchanges/DescribeExchange");
+        pub const bind: Method<super::super::BindRequest, super::super::BindResponse> =
+            Method::new("/kontiki.v1.Exchanges/Bind");
+        pub const unbind: Method<super::super::UnbindRequest, super::super::UnbindResponse> =
+            Method::new("/kontiki.v1.Exchanges/Unbind");
+        pub const list_bindings: Method<super::super::ListBindingsRequest, super::super::ListBindingsResponse> =
+            Method::new("/kontiki.v1.Exchanges/ListBindings");
+        pub const publish: Method<super::super::PublishRequest, super::super::PublishResponse> =
+            Method::new("/kontiki.v1.Exchanges/Publish");
     }
 }
 /// Generated server implementations.
@@ -8712,360 +6757,78 @@ pub mod exchanges_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Exchanges/CreateExchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<super::CreateExchangeRequest>
-                    for CreateExchangeSvc<T> {
-                        type Response = super::CreateExchangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateExchangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::create_exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateExchangeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CreateExchangeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::create_exchange(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/DeleteExchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<super::DeleteExchangeRequest>
-                    for DeleteExchangeSvc<T> {
-                        type Response = super::DeleteExchangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteExchangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::delete_exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteExchangeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteExchangeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::delete_exchange(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/ListExchanges" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListExchangesSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<super::ListExchangesRequest>
-                    for ListExchangesSvc<T> {
-                        type Response = super::ListExchangesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListExchangesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::list_exchanges(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListExchangesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListExchangesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::list_exchanges(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/DescribeExchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<super::DescribeExchangeRequest>
-                    for DescribeExchangeSvc<T> {
-                        type Response = super::DescribeExchangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeExchangeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::describe_exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeExchangeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeExchangeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::describe_exchange(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/Bind" => {
-                    #[allow(non_camel_case_types)]
-                    struct BindSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::BindRequest>
-                    for BindSvc<T> {
-                        type Response = super::BindResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BindRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::bind(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BindSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::BindRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::bind(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/Unbind" => {
-                    #[allow(non_camel_case_types)]
-                    struct UnbindSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::UnbindRequest>
-                    for UnbindSvc<T> {
-                        type Response = super::UnbindResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UnbindRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::unbind(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UnbindSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::UnbindRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::unbind(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/ListBindings" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListBindingsSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<super::ListBindingsRequest>
-                    for ListBindingsSvc<T> {
-                        type Response = super::ListBindingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListBindingsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::list_bindings(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListBindingsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListBindingsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::list_bindings(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/Publish" => {
-                    #[allow(non_camel_case_types)]
-                    struct PublishSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::PublishRequest>
-                    for PublishSvc<T> {
-                        type Response = super::PublishResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PublishRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::publish(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PublishSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::PublishRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Exchanges>::publish(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Exchanges/PublishStream" => {
                     #[allow(non_camel_case_types)]
@@ -9334,22 +7097,8 @@ pub mod feeds_client {
             tonic::Response<super::CreateFeedResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Feeds/CreateFeed",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Feeds", "CreateFeed"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_feed.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns a feed's definition and progress.
         pub async fn describe_feed(
@@ -9359,23 +7108,18 @@ pub mod feeds_client {
             tonic::Response<super::DescribeFeedResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Feeds/DescribeFeed",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Feeds", "DescribeFeed"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_feed.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_feed: Method<super::super::CreateFeedRequest, super::super::CreateFeedResponse> =
+            Method::new("/kontiki.v1.Feeds/CreateFeed");
+        pub const describe_feed: Method<super::super::DescribeFeedRequest, super::super::DescribeFeedResponse> =
+            Method::new("/kontiki.v1.Feeds/DescribeFeed");
     }
 }
 /// Generated server implementations.
@@ -9491,94 +7235,30 @@ pub mod feeds_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Feeds/CreateFeed" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateFeedSvc<T: Feeds>(pub Arc<T>);
-                    impl<T: Feeds> tonic::server::UnaryService<super::CreateFeedRequest>
-                    for CreateFeedSvc<T> {
-                        type Response = super::CreateFeedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateFeedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Feeds>::create_feed(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateFeedSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CreateFeedRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Feeds>::create_feed(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Feeds/DescribeFeed" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeFeedSvc<T: Feeds>(pub Arc<T>);
-                    impl<
-                        T: Feeds,
-                    > tonic::server::UnaryService<super::DescribeFeedRequest>
-                    for DescribeFeedSvc<T> {
-                        type Response = super::DescribeFeedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeFeedRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Feeds>::describe_feed(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeFeedSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeFeedRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Feeds>::describe_feed(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -9827,22 +7507,8 @@ pub mod inspection_client {
             tonic::Response<super::ScanQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Inspection/ScanQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Inspection", "ScanQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::scan_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Counts messages by dead-letter reason and origin.
         pub async fn summarize_queue(
@@ -9852,22 +7518,8 @@ pub mod inspection_client {
             tonic::Response<super::SummarizeQueueResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Inspection/SummarizeQueue",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Inspection", "SummarizeQueue"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::summarize_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
         /// the call is safe. Requires feature level 8.
@@ -9878,23 +7530,20 @@ pub mod inspection_client {
             tonic::Response<super::DeleteMessagesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Inspection/DeleteMessages",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Inspection", "DeleteMessages"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_messages.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const scan_queue: Method<super::super::ScanQueueRequest, super::super::ScanQueueResponse> =
+            Method::new("/kontiki.v1.Inspection/ScanQueue");
+        pub const summarize_queue: Method<super::super::SummarizeQueueRequest, super::super::SummarizeQueueResponse> =
+            Method::new("/kontiki.v1.Inspection/SummarizeQueue");
+        pub const delete_messages: Method<super::super::DeleteMessagesRequest, super::super::DeleteMessagesResponse> =
+            Method::new("/kontiki.v1.Inspection/DeleteMessages");
     }
 }
 /// Generated server implementations.
@@ -10018,141 +7667,38 @@ pub mod inspection_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Inspection/ScanQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct ScanQueueSvc<T: Inspection>(pub Arc<T>);
-                    impl<
-                        T: Inspection,
-                    > tonic::server::UnaryService<super::ScanQueueRequest>
-                    for ScanQueueSvc<T> {
-                        type Response = super::ScanQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ScanQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Inspection>::scan_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ScanQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ScanQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Inspection>::scan_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Inspection/SummarizeQueue" => {
-                    #[allow(non_camel_case_types)]
-                    struct SummarizeQueueSvc<T: Inspection>(pub Arc<T>);
-                    impl<
-                        T: Inspection,
-                    > tonic::server::UnaryService<super::SummarizeQueueRequest>
-                    for SummarizeQueueSvc<T> {
-                        type Response = super::SummarizeQueueResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SummarizeQueueRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Inspection>::summarize_queue(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SummarizeQueueSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::SummarizeQueueRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Inspection>::summarize_queue(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Inspection/DeleteMessages" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteMessagesSvc<T: Inspection>(pub Arc<T>);
-                    impl<
-                        T: Inspection,
-                    > tonic::server::UnaryService<super::DeleteMessagesRequest>
-                    for DeleteMessagesSvc<T> {
-                        type Response = super::DeleteMessagesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteMessagesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Inspection>::delete_messages(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteMessagesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteMessagesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Inspection>::delete_messages(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -10380,19 +7926,8 @@ pub mod lookups_client {
             tonic::Response<super::GetRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Lookups/Get");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Lookups", "Get"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::get.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
         /// Keys that agree in their first 1,024 bytes are in no particular order among themselves.
@@ -10404,20 +7939,18 @@ pub mod lookups_client {
             tonic::Response<super::ListRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Lookups/List");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Lookups", "List"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const get: Method<super::super::GetRecordsRequest, super::super::GetRecordsResponse> =
+            Method::new("/kontiki.v1.Lookups/Get");
+        pub const list: Method<super::super::ListRecordsRequest, super::super::ListRecordsResponse> =
+            Method::new("/kontiki.v1.Lookups/List");
     }
 }
 /// Generated server implementations.
@@ -10530,96 +8063,30 @@ pub mod lookups_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Lookups/Get" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSvc<T: Lookups>(pub Arc<T>);
-                    impl<
-                        T: Lookups,
-                    > tonic::server::UnaryService<super::GetRecordsRequest>
-                    for GetSvc<T> {
-                        type Response = super::GetRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Lookups>::get(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::GetRecordsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Lookups>::get(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Lookups/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: Lookups>(pub Arc<T>);
-                    impl<
-                        T: Lookups,
-                    > tonic::server::UnaryService<super::ListRecordsRequest>
-                    for ListSvc<T> {
-                        type Response = super::ListRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Lookups>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListRecordsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Lookups>::list(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -11125,22 +8592,8 @@ pub mod groups_client {
             tonic::Response<super::ResetOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Groups/ResetOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Groups", "ResetOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::reset_offsets.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns a group's state, members, committed offsets and lag.
         pub async fn describe_group(
@@ -11150,22 +8603,8 @@ pub mod groups_client {
             tonic::Response<super::DescribeGroupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Groups/DescribeGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Groups", "DescribeGroup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_group.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists groups in name order, with pagination.
         pub async fn list_groups(
@@ -11175,22 +8614,8 @@ pub mod groups_client {
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Groups/ListGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Groups", "ListGroups"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_groups.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a group and its committed offsets. The group must have no members.
         pub async fn delete_group(
@@ -11200,23 +8625,22 @@ pub mod groups_client {
             tonic::Response<super::DeleteGroupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Groups/DeleteGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Groups", "DeleteGroup"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_group.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const reset_offsets: Method<super::super::ResetOffsetsRequest, super::super::ResetOffsetsResponse> =
+            Method::new("/kontiki.v1.Groups/ResetOffsets");
+        pub const describe_group: Method<super::super::DescribeGroupRequest, super::super::DescribeGroupResponse> =
+            Method::new("/kontiki.v1.Groups/DescribeGroup");
+        pub const list_groups: Method<super::super::ListGroupsRequest, super::super::ListGroupsResponse> =
+            Method::new("/kontiki.v1.Groups/ListGroups");
+        pub const delete_group: Method<super::super::DeleteGroupRequest, super::super::DeleteGroupResponse> =
+            Method::new("/kontiki.v1.Groups/DeleteGroup");
     }
 }
 /// Generated server implementations.
@@ -11363,6 +8787,14 @@ pub mod groups_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Groups/Join" => {
                     #[allow(non_camel_case_types)]
@@ -11413,182 +8845,36 @@ pub mod groups_server {
                     Box::pin(fut)
                 }
                 "/kontiki.v1.Groups/ResetOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ResetOffsetsSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::ResetOffsetsRequest>
-                    for ResetOffsetsSvc<T> {
-                        type Response = super::ResetOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ResetOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::reset_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ResetOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ResetOffsetsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Groups>::reset_offsets(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Groups/DescribeGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::DescribeGroupRequest>
-                    for DescribeGroupSvc<T> {
-                        type Response = super::DescribeGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::describe_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeGroupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Groups>::describe_group(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Groups/ListGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListGroupsSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::ListGroupsRequest>
-                    for ListGroupsSvc<T> {
-                        type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::list_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGroupsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListGroupsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Groups>::list_groups(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Groups/DeleteGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::DeleteGroupRequest>
-                    for DeleteGroupSvc<T> {
-                        type Response = super::DeleteGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::delete_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteGroupSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteGroupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Groups>::delete_group(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -11934,22 +9220,8 @@ pub mod requests_client {
             tonic::Response<super::RequestResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Requests/Request",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Requests", "Request"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::request.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Replies to a request, through any node. Fails with NOT_FOUND (code 1042) if the caller is no
         /// longer waiting: it has timed out, disconnected, or already received a reply.
@@ -11957,22 +9229,18 @@ pub mod requests_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ReplyRequest>,
         ) -> std::result::Result<tonic::Response<super::ReplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Requests/Reply",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Requests", "Reply"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::reply.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const request: Method<super::super::RequestRequest, super::super::RequestResponse> =
+            Method::new("/kontiki.v1.Requests/Request");
+        pub const reply: Method<super::super::ReplyRequest, super::super::ReplyResponse> =
+            Method::new("/kontiki.v1.Requests/Reply");
     }
 }
 /// Generated server implementations.
@@ -12086,92 +9354,30 @@ pub mod requests_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Requests/Request" => {
-                    #[allow(non_camel_case_types)]
-                    struct RequestSvc<T: Requests>(pub Arc<T>);
-                    impl<T: Requests> tonic::server::UnaryService<super::RequestRequest>
-                    for RequestSvc<T> {
-                        type Response = super::RequestResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RequestRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Requests>::request(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RequestSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::RequestRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Requests>::request(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Requests/Reply" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReplySvc<T: Requests>(pub Arc<T>);
-                    impl<T: Requests> tonic::server::UnaryService<super::ReplyRequest>
-                    for ReplySvc<T> {
-                        type Response = super::ReplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReplyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Requests>::reply(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReplySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReplyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Requests>::reply(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -12668,22 +9874,8 @@ pub mod schemas_client {
             tonic::Response<super::RegisterSchemaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/RegisterSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "RegisterSchema"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::register_schema.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Checks whether a schema could be added to a subject.
         pub async fn check_schema(
@@ -12693,22 +9885,8 @@ pub mod schemas_client {
             tonic::Response<super::CheckSchemaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/CheckSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "CheckSchema"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::check_schema.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns the version of a subject that has a given schema.
         pub async fn lookup_schema(
@@ -12718,22 +9896,8 @@ pub mod schemas_client {
             tonic::Response<super::LookupSchemaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/LookupSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "LookupSchema"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::lookup_schema.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns a schema by its id, and the versions that have it.
         pub async fn get_schema(
@@ -12743,22 +9907,8 @@ pub mod schemas_client {
             tonic::Response<super::GetSchemaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/GetSchema",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "GetSchema"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::get_schema.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns one version of a subject.
         pub async fn get_schema_version(
@@ -12768,22 +9918,8 @@ pub mod schemas_client {
             tonic::Response<super::GetSchemaVersionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/GetSchemaVersion",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "GetSchemaVersion"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::get_schema_version.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists subjects by name.
         pub async fn list_subjects(
@@ -12793,22 +9929,8 @@ pub mod schemas_client {
             tonic::Response<super::ListSubjectsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/ListSubjects",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "ListSubjects"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_subjects.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns a subject's versions and converters.
         pub async fn describe_subject(
@@ -12818,22 +9940,8 @@ pub mod schemas_client {
             tonic::Response<super::DescribeSubjectResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/DescribeSubject",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "DescribeSubject"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_subject.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes one version of a subject, or all of them.
         pub async fn delete_schemas(
@@ -12843,66 +9951,24 @@ pub mod schemas_client {
             tonic::Response<super::DeleteSchemasResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/DeleteSchemas",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "DeleteSchemas"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_schemas.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns the settings of a subject or of the registry.
         pub async fn get_schema_config(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSchemaConfigRequest>,
         ) -> std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/GetSchemaConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "GetSchemaConfig"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::get_schema_config.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes the settings of a subject or of the registry.
         pub async fn alter_schema_config(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterSchemaConfigRequest>,
         ) -> std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/AlterSchemaConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "AlterSchemaConfig"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_schema_config.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Adds a converter to a subject, or replaces the one between the same versions.
         pub async fn set_converter(
@@ -12912,22 +9978,8 @@ pub mod schemas_client {
             tonic::Response<super::SetConverterResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/SetConverter",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "SetConverter"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::set_converter.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a converter.
         pub async fn delete_converter(
@@ -12937,23 +9989,38 @@ pub mod schemas_client {
             tonic::Response<super::DeleteConverterResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Schemas/DeleteConverter",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Schemas", "DeleteConverter"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_converter.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const register_schema: Method<super::super::RegisterSchemaRequest, super::super::RegisterSchemaResponse> =
+            Method::new("/kontiki.v1.Schemas/RegisterSchema");
+        pub const check_schema: Method<super::super::CheckSchemaRequest, super::super::CheckSchemaResponse> =
+            Method::new("/kontiki.v1.Schemas/CheckSchema");
+        pub const lookup_schema: Method<super::super::LookupSchemaRequest, super::super::LookupSchemaResponse> =
+            Method::new("/kontiki.v1.Schemas/LookupSchema");
+        pub const get_schema: Method<super::super::GetSchemaRequest, super::super::GetSchemaResponse> =
+            Method::new("/kontiki.v1.Schemas/GetSchema");
+        pub const get_schema_version: Method<super::super::GetSchemaVersionRequest, super::super::GetSchemaVersionResponse> =
+            Method::new("/kontiki.v1.Schemas/GetSchemaVersion");
+        pub const list_subjects: Method<super::super::ListSubjectsRequest, super::super::ListSubjectsResponse> =
+            Method::new("/kontiki.v1.Schemas/ListSubjects");
+        pub const describe_subject: Method<super::super::DescribeSubjectRequest, super::super::DescribeSubjectResponse> =
+            Method::new("/kontiki.v1.Schemas/DescribeSubject");
+        pub const delete_schemas: Method<super::super::DeleteSchemasRequest, super::super::DeleteSchemasResponse> =
+            Method::new("/kontiki.v1.Schemas/DeleteSchemas");
+        pub const get_schema_config: Method<super::super::GetSchemaConfigRequest, super::super::SchemaConfig> =
+            Method::new("/kontiki.v1.Schemas/GetSchemaConfig");
+        pub const alter_schema_config: Method<super::super::AlterSchemaConfigRequest, super::super::SchemaConfig> =
+            Method::new("/kontiki.v1.Schemas/AlterSchemaConfig");
+        pub const set_converter: Method<super::super::SetConverterRequest, super::super::SetConverterResponse> =
+            Method::new("/kontiki.v1.Schemas/SetConverter");
+        pub const delete_converter: Method<super::super::DeleteConverterRequest, super::super::DeleteConverterResponse> =
+            Method::new("/kontiki.v1.Schemas/DeleteConverter");
     }
 }
 /// Generated server implementations.
@@ -13148,544 +10215,110 @@ pub mod schemas_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Schemas/RegisterSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::RegisterSchemaRequest>
-                    for RegisterSchemaSvc<T> {
-                        type Response = super::RegisterSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::register_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::RegisterSchemaRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::register_schema(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/CheckSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::CheckSchemaRequest>
-                    for CheckSchemaSvc<T> {
-                        type Response = super::CheckSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::check_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CheckSchemaRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::check_schema(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/LookupSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct LookupSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::LookupSchemaRequest>
-                    for LookupSchemaSvc<T> {
-                        type Response = super::LookupSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LookupSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::lookup_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LookupSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::LookupSchemaRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::lookup_schema(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/GetSchema" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaSvc<T: Schemas>(pub Arc<T>);
-                    impl<T: Schemas> tonic::server::UnaryService<super::GetSchemaRequest>
-                    for GetSchemaSvc<T> {
-                        type Response = super::GetSchemaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSchemaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::get_schema(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::GetSchemaRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::get_schema(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/GetSchemaVersion" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaVersionSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::GetSchemaVersionRequest>
-                    for GetSchemaVersionSvc<T> {
-                        type Response = super::GetSchemaVersionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSchemaVersionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::get_schema_version(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaVersionSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::GetSchemaVersionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::get_schema_version(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/ListSubjects" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSubjectsSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::ListSubjectsRequest>
-                    for ListSubjectsSvc<T> {
-                        type Response = super::ListSubjectsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSubjectsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::list_subjects(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSubjectsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListSubjectsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::list_subjects(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/DescribeSubject" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeSubjectSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::DescribeSubjectRequest>
-                    for DescribeSubjectSvc<T> {
-                        type Response = super::DescribeSubjectResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeSubjectRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::describe_subject(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeSubjectSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeSubjectRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::describe_subject(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/DeleteSchemas" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSchemasSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::DeleteSchemasRequest>
-                    for DeleteSchemasSvc<T> {
-                        type Response = super::DeleteSchemasResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteSchemasRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::delete_schemas(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSchemasSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteSchemasRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::delete_schemas(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/GetSchemaConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSchemaConfigSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::GetSchemaConfigRequest>
-                    for GetSchemaConfigSvc<T> {
-                        type Response = super::SchemaConfig;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSchemaConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::get_schema_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSchemaConfigSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::GetSchemaConfigRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::get_schema_config(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/AlterSchemaConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterSchemaConfigSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::AlterSchemaConfigRequest>
-                    for AlterSchemaConfigSvc<T> {
-                        type Response = super::SchemaConfig;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterSchemaConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::alter_schema_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterSchemaConfigSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AlterSchemaConfigRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::alter_schema_config(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/SetConverter" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetConverterSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::SetConverterRequest>
-                    for SetConverterSvc<T> {
-                        type Response = super::SetConverterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetConverterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::set_converter(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetConverterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::SetConverterRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::set_converter(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Schemas/DeleteConverter" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteConverterSvc<T: Schemas>(pub Arc<T>);
-                    impl<
-                        T: Schemas,
-                    > tonic::server::UnaryService<super::DeleteConverterRequest>
-                    for DeleteConverterSvc<T> {
-                        type Response = super::DeleteConverterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteConverterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Schemas>::delete_converter(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteConverterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteConverterRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Schemas>::delete_converter(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -14003,22 +10636,8 @@ pub mod topics_client {
             tonic::Response<super::CreateTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/CreateTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "CreateTopic"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_topic.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes a topic's settings. For a queue, use `Queue.AlterQueue`.
         pub async fn alter_topic(
@@ -14028,22 +10647,8 @@ pub mod topics_client {
             tonic::Response<super::AlterTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/AlterTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "AlterTopic"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_topic.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns a topic's settings, partitions, sizes and offsets. Also accepts a queue, and then
         /// returns the queue's settings.
@@ -14054,22 +10659,8 @@ pub mod topics_client {
             tonic::Response<super::DescribeTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/DescribeTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "DescribeTopic"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_topic.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists topics in name order, with pagination.
         pub async fn list_topics(
@@ -14079,22 +10670,8 @@ pub mod topics_client {
             tonic::Response<super::ListTopicsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/ListTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "ListTopics"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_topics.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a topic and its records. The name can be reused immediately; disk space is freed in the
         /// background. For a queue, use `Queue.DeleteQueue`.
@@ -14105,22 +10682,8 @@ pub mod topics_client {
             tonic::Response<super::DeleteTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/DeleteTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "DeleteTopic"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_topic.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Increases the number of partitions. This may change which partition a key maps to.
         pub async fn add_partitions(
@@ -14130,23 +10693,26 @@ pub mod topics_client {
             tonic::Response<super::AddPartitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Topics/AddPartitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Topics", "AddPartitions"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::add_partitions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const create_topic: Method<super::super::CreateTopicRequest, super::super::CreateTopicResponse> =
+            Method::new("/kontiki.v1.Topics/CreateTopic");
+        pub const alter_topic: Method<super::super::AlterTopicRequest, super::super::AlterTopicResponse> =
+            Method::new("/kontiki.v1.Topics/AlterTopic");
+        pub const describe_topic: Method<super::super::DescribeTopicRequest, super::super::DescribeTopicResponse> =
+            Method::new("/kontiki.v1.Topics/DescribeTopic");
+        pub const list_topics: Method<super::super::ListTopicsRequest, super::super::ListTopicsResponse> =
+            Method::new("/kontiki.v1.Topics/ListTopics");
+        pub const delete_topic: Method<super::super::DeleteTopicRequest, super::super::DeleteTopicResponse> =
+            Method::new("/kontiki.v1.Topics/DeleteTopic");
+        pub const add_partitions: Method<super::super::AddPartitionsRequest, super::super::AddPartitionsResponse> =
+            Method::new("/kontiki.v1.Topics/AddPartitions");
     }
 }
 /// Generated server implementations.
@@ -14289,272 +10855,62 @@ pub mod topics_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Topics/CreateTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateTopicSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<super::CreateTopicRequest>
-                    for CreateTopicSvc<T> {
-                        type Response = super::CreateTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::create_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CreateTopicRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::create_topic(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/AlterTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterTopicSvc<T: Topics>(pub Arc<T>);
-                    impl<T: Topics> tonic::server::UnaryService<super::AlterTopicRequest>
-                    for AlterTopicSvc<T> {
-                        type Response = super::AlterTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::alter_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AlterTopicRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::alter_topic(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/DescribeTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeTopicSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<super::DescribeTopicRequest>
-                    for DescribeTopicSvc<T> {
-                        type Response = super::DescribeTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::describe_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeTopicRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::describe_topic(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/ListTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTopicsSvc<T: Topics>(pub Arc<T>);
-                    impl<T: Topics> tonic::server::UnaryService<super::ListTopicsRequest>
-                    for ListTopicsSvc<T> {
-                        type Response = super::ListTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::list_topics(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTopicsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListTopicsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::list_topics(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/DeleteTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteTopicSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<super::DeleteTopicRequest>
-                    for DeleteTopicSvc<T> {
-                        type Response = super::DeleteTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::delete_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteTopicSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteTopicRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::delete_topic(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Topics/AddPartitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddPartitionsSvc<T: Topics>(pub Arc<T>);
-                    impl<
-                        T: Topics,
-                    > tonic::server::UnaryService<super::AddPartitionsRequest>
-                    for AddPartitionsSvc<T> {
-                        type Response = super::AddPartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddPartitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Topics>::add_partitions(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddPartitionsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AddPartitionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Topics>::add_partitions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -14930,22 +11286,8 @@ pub mod tracking_client {
             tonic::Response<super::FindMessageResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Tracking/FindMessage",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Tracking", "FindMessage"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::find_message.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns how many of a queue's messages were sent, processed and failed.
         pub async fn describe_processing(
@@ -14955,23 +11297,18 @@ pub mod tracking_client {
             tonic::Response<super::DescribeProcessingResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Tracking/DescribeProcessing",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Tracking", "DescribeProcessing"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_processing.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const find_message: Method<super::super::FindMessageRequest, super::super::FindMessageResponse> =
+            Method::new("/kontiki.v1.Tracking/FindMessage");
+        pub const describe_processing: Method<super::super::DescribeProcessingRequest, super::super::DescribeProcessingResponse> =
+            Method::new("/kontiki.v1.Tracking/DescribeProcessing");
     }
 }
 /// Generated server implementations.
@@ -15081,96 +11418,30 @@ pub mod tracking_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Tracking/FindMessage" => {
-                    #[allow(non_camel_case_types)]
-                    struct FindMessageSvc<T: Tracking>(pub Arc<T>);
-                    impl<
-                        T: Tracking,
-                    > tonic::server::UnaryService<super::FindMessageRequest>
-                    for FindMessageSvc<T> {
-                        type Response = super::FindMessageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FindMessageRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tracking>::find_message(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FindMessageSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::FindMessageRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Tracking>::find_message(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Tracking/DescribeProcessing" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeProcessingSvc<T: Tracking>(pub Arc<T>);
-                    impl<
-                        T: Tracking,
-                    > tonic::server::UnaryService<super::DescribeProcessingRequest>
-                    for DescribeProcessingSvc<T> {
-                        type Response = super::DescribeProcessingResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeProcessingRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tracking>::describe_processing(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeProcessingSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeProcessingRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Tracking>::describe_processing(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -15769,22 +12040,8 @@ pub mod transactions_client {
             tonic::Response<super::CommitUnitResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Transactions/Commit",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Transactions", "Commit"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::commit.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Validates and stores a unit of work without making it visible: the first phase of a two-phase
         /// commit. The unit must have an idempotency key. A prepared unit can always be committed. It
@@ -15797,22 +12054,8 @@ pub mod transactions_client {
             tonic::Response<super::PrepareUnitResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Transactions/Prepare",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Transactions", "Prepare"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::prepare.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Commits a prepared unit of work, or aborts any undecided transaction. Returns when the decision
         /// has taken effect on all shards. Repeating a decision succeeds; the opposite one fails with
@@ -15824,22 +12067,8 @@ pub mod transactions_client {
             tonic::Response<super::DecideTransactionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Transactions/Decide",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Transactions", "Decide"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::decide.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Describes a transaction or an idempotency key.
         pub async fn describe(
@@ -15849,22 +12078,8 @@ pub mod transactions_client {
             tonic::Response<super::DescribeTransactionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Transactions/Describe",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Transactions", "Describe"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Lists unfinished transactions in id order, with pagination.
         pub async fn list(
@@ -15874,22 +12089,8 @@ pub mod transactions_client {
             tonic::Response<super::ListTransactionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Transactions/List",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Transactions", "List"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Returns committed offsets of a consumer group, and whether an unfinished transaction may still
         /// change them. Use it to find the position to resume from after a unit has failed.
@@ -15900,23 +12101,26 @@ pub mod transactions_client {
             tonic::Response<super::FetchStableOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Transactions/FetchOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Transactions", "FetchOffsets"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::fetch_offsets.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const commit: Method<super::super::CommitUnitRequest, super::super::CommitUnitResponse> =
+            Method::new("/kontiki.v1.Transactions/Commit");
+        pub const prepare: Method<super::super::PrepareUnitRequest, super::super::PrepareUnitResponse> =
+            Method::new("/kontiki.v1.Transactions/Prepare");
+        pub const decide: Method<super::super::DecideTransactionRequest, super::super::DecideTransactionResponse> =
+            Method::new("/kontiki.v1.Transactions/Decide");
+        pub const describe: Method<super::super::DescribeTransactionRequest, super::super::DescribeTransactionResponse> =
+            Method::new("/kontiki.v1.Transactions/Describe");
+        pub const list: Method<super::super::ListTransactionsRequest, super::super::ListTransactionsResponse> =
+            Method::new("/kontiki.v1.Transactions/List");
+        pub const fetch_offsets: Method<super::super::FetchStableOffsetsRequest, super::super::FetchStableOffsetsResponse> =
+            Method::new("/kontiki.v1.Transactions/FetchOffsets");
     }
 }
 /// Generated server implementations.
@@ -16072,276 +12276,62 @@ pub mod transactions_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Transactions/Commit" => {
-                    #[allow(non_camel_case_types)]
-                    struct CommitSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::CommitUnitRequest>
-                    for CommitSvc<T> {
-                        type Response = super::CommitUnitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CommitUnitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::commit(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CommitSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CommitUnitRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::commit(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/Prepare" => {
-                    #[allow(non_camel_case_types)]
-                    struct PrepareSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::PrepareUnitRequest>
-                    for PrepareSvc<T> {
-                        type Response = super::PrepareUnitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PrepareUnitRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::prepare(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PrepareSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::PrepareUnitRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::prepare(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/Decide" => {
-                    #[allow(non_camel_case_types)]
-                    struct DecideSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::DecideTransactionRequest>
-                    for DecideSvc<T> {
-                        type Response = super::DecideTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DecideTransactionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::decide(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DecideSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DecideTransactionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::decide(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/Describe" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::DescribeTransactionRequest>
-                    for DescribeSvc<T> {
-                        type Response = super::DescribeTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeTransactionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::describe(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeTransactionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::describe(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::ListTransactionsRequest>
-                    for ListSvc<T> {
-                        type Response = super::ListTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTransactionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListTransactionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::list(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Transactions/FetchOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchOffsetsSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::FetchStableOffsetsRequest>
-                    for FetchOffsetsSvc<T> {
-                        type Response = super::FetchStableOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchStableOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::fetch_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchOffsetsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::FetchStableOffsetsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Transactions>::fetch_offsets(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -16880,19 +12870,8 @@ pub mod access_client {
             &mut self,
             request: impl tonic::IntoRequest<super::WhoAmIRequest>,
         ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Access/WhoAmI");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Access", "WhoAmI"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::who_am_i.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn create_user(
             &mut self,
@@ -16901,22 +12880,8 @@ pub mod access_client {
             tonic::Response<super::CreateUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/CreateUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "CreateUser"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_user.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes a user. Users who authenticated with their password may always change that password.
         pub async fn alter_user(
@@ -16926,22 +12891,8 @@ pub mod access_client {
             tonic::Response<super::AlterUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/AlterUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "AlterUser"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_user.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Changes individual quota limits of a user and leaves the others unchanged.
         pub async fn alter_user_limits(
@@ -16951,22 +12902,8 @@ pub mod access_client {
             tonic::Response<super::AlterUserLimitsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/AlterUserLimits",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "AlterUserLimits"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::alter_user_limits.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a user. Rules that refer to the user are kept.
         pub async fn delete_user(
@@ -16976,22 +12913,8 @@ pub mod access_client {
             tonic::Response<super::DeleteUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/DeleteUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "DeleteUser"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_user.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_users(
             &mut self,
@@ -17000,22 +12923,8 @@ pub mod access_client {
             tonic::Response<super::ListUsersResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/ListUsers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "ListUsers"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_users.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Creates an access key for an application. The secret is returned only once.
         pub async fn create_access_key(
@@ -17025,22 +12934,8 @@ pub mod access_client {
             tonic::Response<super::CreateAccessKeyResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/CreateAccessKey",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "CreateAccessKey"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_access_key.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn delete_access_key(
             &mut self,
@@ -17049,22 +12944,8 @@ pub mod access_client {
             tonic::Response<super::DeleteAccessKeyResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/DeleteAccessKey",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "DeleteAccessKey"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_access_key.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn create_role(
             &mut self,
@@ -17073,22 +12954,8 @@ pub mod access_client {
             tonic::Response<super::CreateRoleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/CreateRole",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "CreateRole"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::create_role.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes a role. Fails if a user has the role or a rule refers to it.
         pub async fn delete_role(
@@ -17098,22 +12965,8 @@ pub mod access_client {
             tonic::Response<super::DeleteRoleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/DeleteRole",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "DeleteRole"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_role.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_roles(
             &mut self,
@@ -17122,22 +12975,8 @@ pub mod access_client {
             tonic::Response<super::ListRolesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/ListRoles",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "ListRoles"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_roles.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn add_rule(
             &mut self,
@@ -17146,21 +12985,8 @@ pub mod access_client {
             tonic::Response<super::AddRuleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/AddRule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Access", "AddRule"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::add_rule.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn delete_rule(
             &mut self,
@@ -17169,22 +12995,8 @@ pub mod access_client {
             tonic::Response<super::DeleteRuleResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/DeleteRule",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "DeleteRule"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::delete_rule.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_rules(
             &mut self,
@@ -17193,23 +13005,42 @@ pub mod access_client {
             tonic::Response<super::ListRulesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Access/ListRules",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Access", "ListRules"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::list_rules.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const who_am_i: Method<super::super::WhoAmIRequest, super::super::WhoAmIResponse> =
+            Method::new("/kontiki.v1.Access/WhoAmI");
+        pub const create_user: Method<super::super::CreateUserRequest, super::super::CreateUserResponse> =
+            Method::new("/kontiki.v1.Access/CreateUser");
+        pub const alter_user: Method<super::super::AlterUserRequest, super::super::AlterUserResponse> =
+            Method::new("/kontiki.v1.Access/AlterUser");
+        pub const alter_user_limits: Method<super::super::AlterUserLimitsRequest, super::super::AlterUserLimitsResponse> =
+            Method::new("/kontiki.v1.Access/AlterUserLimits");
+        pub const delete_user: Method<super::super::DeleteUserRequest, super::super::DeleteUserResponse> =
+            Method::new("/kontiki.v1.Access/DeleteUser");
+        pub const list_users: Method<super::super::ListUsersRequest, super::super::ListUsersResponse> =
+            Method::new("/kontiki.v1.Access/ListUsers");
+        pub const create_access_key: Method<super::super::CreateAccessKeyRequest, super::super::CreateAccessKeyResponse> =
+            Method::new("/kontiki.v1.Access/CreateAccessKey");
+        pub const delete_access_key: Method<super::super::DeleteAccessKeyRequest, super::super::DeleteAccessKeyResponse> =
+            Method::new("/kontiki.v1.Access/DeleteAccessKey");
+        pub const create_role: Method<super::super::CreateRoleRequest, super::super::CreateRoleResponse> =
+            Method::new("/kontiki.v1.Access/CreateRole");
+        pub const delete_role: Method<super::super::DeleteRoleRequest, super::super::DeleteRoleResponse> =
+            Method::new("/kontiki.v1.Access/DeleteRole");
+        pub const list_roles: Method<super::super::ListRolesRequest, super::super::ListRolesResponse> =
+            Method::new("/kontiki.v1.Access/ListRoles");
+        pub const add_rule: Method<super::super::AddRuleRequest, super::super::AddRuleResponse> =
+            Method::new("/kontiki.v1.Access/AddRule");
+        pub const delete_rule: Method<super::super::DeleteRuleRequest, super::super::DeleteRuleResponse> =
+            Method::new("/kontiki.v1.Access/DeleteRule");
+        pub const list_rules: Method<super::super::ListRulesRequest, super::super::ListRulesResponse> =
+            Method::new("/kontiki.v1.Access/ListRules");
     }
 }
 /// Generated server implementations.
@@ -17406,614 +13237,126 @@ pub mod access_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Access/WhoAmI" => {
-                    #[allow(non_camel_case_types)]
-                    struct WhoAmISvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::WhoAmIRequest>
-                    for WhoAmISvc<T> {
-                        type Response = super::WhoAmIResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WhoAmIRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::who_am_i(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WhoAmISvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::WhoAmIRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::who_am_i(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/CreateUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateUserSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::CreateUserRequest>
-                    for CreateUserSvc<T> {
-                        type Response = super::CreateUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::create_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateUserSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CreateUserRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::create_user(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/AlterUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterUserSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::AlterUserRequest>
-                    for AlterUserSvc<T> {
-                        type Response = super::AlterUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::alter_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterUserSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AlterUserRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::alter_user(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/AlterUserLimits" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterUserLimitsSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::AlterUserLimitsRequest>
-                    for AlterUserLimitsSvc<T> {
-                        type Response = super::AlterUserLimitsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterUserLimitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::alter_user_limits(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterUserLimitsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AlterUserLimitsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::alter_user_limits(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/DeleteUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteUserSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::DeleteUserRequest>
-                    for DeleteUserSvc<T> {
-                        type Response = super::DeleteUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::delete_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteUserSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteUserRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::delete_user(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/ListUsers" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListUsersSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListUsersRequest>
-                    for ListUsersSvc<T> {
-                        type Response = super::ListUsersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListUsersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_users(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListUsersSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListUsersRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::list_users(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/CreateAccessKey" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateAccessKeySvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::CreateAccessKeyRequest>
-                    for CreateAccessKeySvc<T> {
-                        type Response = super::CreateAccessKeyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateAccessKeyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::create_access_key(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateAccessKeySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CreateAccessKeyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::create_access_key(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/DeleteAccessKey" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteAccessKeySvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::DeleteAccessKeyRequest>
-                    for DeleteAccessKeySvc<T> {
-                        type Response = super::DeleteAccessKeyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteAccessKeyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::delete_access_key(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteAccessKeySvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteAccessKeyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::delete_access_key(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/CreateRole" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateRoleSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::CreateRoleRequest>
-                    for CreateRoleSvc<T> {
-                        type Response = super::CreateRoleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateRoleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::create_role(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateRoleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::CreateRoleRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::create_role(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/DeleteRole" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteRoleSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::DeleteRoleRequest>
-                    for DeleteRoleSvc<T> {
-                        type Response = super::DeleteRoleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteRoleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::delete_role(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteRoleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteRoleRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::delete_role(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/ListRoles" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRolesSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListRolesRequest>
-                    for ListRolesSvc<T> {
-                        type Response = super::ListRolesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRolesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_roles(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRolesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListRolesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::list_roles(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/AddRule" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddRuleSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::AddRuleRequest>
-                    for AddRuleSvc<T> {
-                        type Response = super::AddRuleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddRuleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::add_rule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddRuleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AddRuleRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::add_rule(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/DeleteRule" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteRuleSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::DeleteRuleRequest>
-                    for DeleteRuleSvc<T> {
-                        type Response = super::DeleteRuleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteRuleRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::delete_rule(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteRuleSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteRuleRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::delete_rule(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Access/ListRules" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListRulesSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListRulesRequest>
-                    for ListRulesSvc<T> {
-                        type Response = super::ListRulesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRulesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_rules(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListRulesSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListRulesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::list_rules(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {
@@ -18841,22 +14184,8 @@ pub mod cluster_client {
             tonic::Response<super::DescribeClusterResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/DescribeCluster",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "DescribeCluster"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::describe_cluster.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster
         /// members adds itself when it starts.
@@ -18867,22 +14196,8 @@ pub mod cluster_client {
             tonic::Response<super::AddNodeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/AddNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "AddNode"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::add_node.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Removes a node, after moving its shards to other nodes. Returns once the removal has started;
         /// DescribeCluster shows the progress. Fails if too few nodes would remain.
@@ -18893,22 +14208,8 @@ pub mod cluster_client {
             tonic::Response<super::RemoveNodeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/RemoveNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "RemoveNode"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::remove_node.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Cancels the removal of a node. The node keeps the shards that have not moved yet.
         pub async fn keep_node(
@@ -18918,22 +14219,8 @@ pub mod cluster_client {
             tonic::Response<super::KeepNodeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/KeepNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "KeepNode"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::keep_node.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Moves a shard's replicas to the given nodes. New replicas catch up before old ones are removed.
         pub async fn move_shard(
@@ -18943,22 +14230,8 @@ pub mod cluster_client {
             tonic::Response<super::MoveShardResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/MoveShard",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "MoveShard"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::move_shard.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Requests that a shard's leader transfer its leadership to another replica.
         pub async fn transfer_leadership(
@@ -18968,22 +14241,8 @@ pub mod cluster_client {
             tonic::Response<super::TransferLeadershipResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/TransferLeadership",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "TransferLeadership"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::transfer_leadership.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
         /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
@@ -18996,22 +14255,8 @@ pub mod cluster_client {
             tonic::Response<super::AddShardsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/AddShards",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "AddShards"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::add_shards.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
         pub async fn rebalance(
@@ -19021,22 +14266,8 @@ pub mod cluster_client {
             tonic::Response<super::RebalanceResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/Rebalance",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "Rebalance"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::rebalance.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Raises the feature level, enabling features that older releases do not support. Every node must
         /// support the level; otherwise the call fails with CONFLICT (code 207) and names a node that does
@@ -19048,23 +14279,32 @@ pub mod cluster_client {
             tonic::Response<super::RaiseFeatureLevelResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/kontiki.v1.Cluster/RaiseFeatureLevel",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("kontiki.v1.Cluster", "RaiseFeatureLevel"));
-            self.inner.unary(req, path, codec).await
+            let request = methods::raise_feature_level.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const describe_cluster: Method<super::super::DescribeClusterRequest, super::super::DescribeClusterResponse> =
+            Method::new("/kontiki.v1.Cluster/DescribeCluster");
+        pub const add_node: Method<super::super::AddNodeRequest, super::super::AddNodeResponse> =
+            Method::new("/kontiki.v1.Cluster/AddNode");
+        pub const remove_node: Method<super::super::RemoveNodeRequest, super::super::RemoveNodeResponse> =
+            Method::new("/kontiki.v1.Cluster/RemoveNode");
+        pub const keep_node: Method<super::super::KeepNodeRequest, super::super::KeepNodeResponse> =
+            Method::new("/kontiki.v1.Cluster/KeepNode");
+        pub const move_shard: Method<super::super::MoveShardRequest, super::super::MoveShardResponse> =
+            Method::new("/kontiki.v1.Cluster/MoveShard");
+        pub const transfer_leadership: Method<super::super::TransferLeadershipRequest, super::super::TransferLeadershipResponse> =
+            Method::new("/kontiki.v1.Cluster/TransferLeadership");
+        pub const add_shards: Method<super::super::AddShardsRequest, super::super::AddShardsResponse> =
+            Method::new("/kontiki.v1.Cluster/AddShards");
+        pub const rebalance: Method<super::super::RebalanceRequest, super::super::RebalanceResponse> =
+            Method::new("/kontiki.v1.Cluster/Rebalance");
+        pub const raise_feature_level: Method<super::super::RaiseFeatureLevelRequest, super::super::RaiseFeatureLevelResponse> =
+            Method::new("/kontiki.v1.Cluster/RaiseFeatureLevel");
     }
 }
 /// Generated server implementations.
@@ -19232,401 +14472,86 @@ pub mod cluster_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/kontiki.v1.Cluster/DescribeCluster" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeClusterSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<super::DescribeClusterRequest>
-                    for DescribeClusterSvc<T> {
-                        type Response = super::DescribeClusterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeClusterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::describe_cluster(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeClusterSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DescribeClusterRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::describe_cluster(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/AddNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddNodeSvc<T: Cluster>(pub Arc<T>);
-                    impl<T: Cluster> tonic::server::UnaryService<super::AddNodeRequest>
-                    for AddNodeSvc<T> {
-                        type Response = super::AddNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::add_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddNodeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AddNodeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::add_node(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/RemoveNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveNodeSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<super::RemoveNodeRequest>
-                    for RemoveNodeSvc<T> {
-                        type Response = super::RemoveNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::remove_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveNodeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::RemoveNodeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::remove_node(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/KeepNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct KeepNodeSvc<T: Cluster>(pub Arc<T>);
-                    impl<T: Cluster> tonic::server::UnaryService<super::KeepNodeRequest>
-                    for KeepNodeSvc<T> {
-                        type Response = super::KeepNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::KeepNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::keep_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KeepNodeSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::KeepNodeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::keep_node(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/MoveShard" => {
-                    #[allow(non_camel_case_types)]
-                    struct MoveShardSvc<T: Cluster>(pub Arc<T>);
-                    impl<T: Cluster> tonic::server::UnaryService<super::MoveShardRequest>
-                    for MoveShardSvc<T> {
-                        type Response = super::MoveShardResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MoveShardRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::move_shard(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MoveShardSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::MoveShardRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::move_shard(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/TransferLeadership" => {
-                    #[allow(non_camel_case_types)]
-                    struct TransferLeadershipSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<super::TransferLeadershipRequest>
-                    for TransferLeadershipSvc<T> {
-                        type Response = super::TransferLeadershipResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransferLeadershipRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::transfer_leadership(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TransferLeadershipSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::TransferLeadershipRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::transfer_leadership(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/AddShards" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddShardsSvc<T: Cluster>(pub Arc<T>);
-                    impl<T: Cluster> tonic::server::UnaryService<super::AddShardsRequest>
-                    for AddShardsSvc<T> {
-                        type Response = super::AddShardsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddShardsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::add_shards(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddShardsSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::AddShardsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::add_shards(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/Rebalance" => {
-                    #[allow(non_camel_case_types)]
-                    struct RebalanceSvc<T: Cluster>(pub Arc<T>);
-                    impl<T: Cluster> tonic::server::UnaryService<super::RebalanceRequest>
-                    for RebalanceSvc<T> {
-                        type Response = super::RebalanceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RebalanceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::rebalance(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RebalanceSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::RebalanceRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::rebalance(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/kontiki.v1.Cluster/RaiseFeatureLevel" => {
-                    #[allow(non_camel_case_types)]
-                    struct RaiseFeatureLevelSvc<T: Cluster>(pub Arc<T>);
-                    impl<
-                        T: Cluster,
-                    > tonic::server::UnaryService<super::RaiseFeatureLevelRequest>
-                    for RaiseFeatureLevelSvc<T> {
-                        type Response = super::RaiseFeatureLevelResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RaiseFeatureLevelRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Cluster>::raise_feature_level(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RaiseFeatureLevelSvc(inner);
-                        let codec = crate::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::RaiseFeatureLevelRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::raise_feature_level(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {

@@ -34,7 +34,19 @@ pub fn encoded_len(message: &impl Message) -> usize {
     message.encoded_len()
 }
 
-fn buffers() -> BufferSettings {
+/// The part of [`Message`] that encodes, as a trait that can be an object.
+pub(crate) trait Encode: Send + Sync {
+    fn encode_exact(&self, buffer: &mut EncodeBuf<'_>);
+}
+
+impl<T: Message> Encode for T {
+    fn encode_exact(&self, buffer: &mut EncodeBuf<'_>) {
+        buffer.reserve(self.encoded_len());
+        self.encode_raw(buffer);
+    }
+}
+
+pub(crate) fn buffers() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, COALESCE_BYTES)
 }
 
@@ -62,8 +74,7 @@ impl<T: Message> tonic::codec::Encoder for Encoder<T> {
     type Error = Status;
 
     fn encode(&mut self, item: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.reserve(item.encoded_len());
-        item.encode_raw(buffer);
+        item.encode_exact(buffer);
         Ok(())
     }
 

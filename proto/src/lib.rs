@@ -3,8 +3,8 @@
 //! [`latest`] is the public API; the `.proto` files in `proto/kontiki/v1` document every field.
 //! [`v1`] is the subset that keeps Rust programs compiling across releases.
 //! [`node`] is used only between the nodes of a cluster. The only hand-written code is [`details`],
-//! which carries a typed error in a gRPC status, [`codec`], which encodes messages, and the
-//! [`isolation`] metadata.
+//! which carries a typed error in a gRPC status, [`codec`], which encodes messages, `unary`,
+//! the transport that unary methods share, and the [`isolation`] metadata.
 
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
@@ -14,6 +14,8 @@ pub mod codegen;
 pub mod conversion;
 pub mod details;
 pub mod isolation;
+#[doc(hidden)]
+pub mod unary;
 
 /// The public API, `kontiki.v1`, with all fields, enum values and methods.
 ///

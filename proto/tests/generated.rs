@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kontiki_proto::codegen::without_async_trait;
+use kontiki_proto::codegen::{with_shared_transport, without_async_trait};
 use prost::Message as _;
 use prost_types::source_code_info::Location;
 use prost_types::{
@@ -182,7 +182,8 @@ fn compile(builder: Builder, file: Vec<FileDescriptorProto>) -> String {
     let output = directory.path().join(format!("{}.rs", file[0].package()));
     let builder = builder.emit_rerun_if_changed(false).out_dir(directory.path());
     builder.compile_fds(FileDescriptorSet { file }).expect("code generation succeeds");
-    std::fs::read_to_string(output).expect("the generated file exists")
+    let code = std::fs::read_to_string(output).expect("the generated file exists");
+    with_shared_transport(&code, "crate::unary")
 }
 
 /// Returns the code of `latest`: extended types, the messages and clients that use them, and all

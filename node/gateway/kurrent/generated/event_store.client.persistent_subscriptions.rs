@@ -457,144 +457,38 @@ pub mod persistent_subscriptions_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use kontiki_proto::unary::{decode, erased_response, typed_request};
+            let server = kontiki_proto::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/Create" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateSvc<T: PersistentSubscriptions>(pub Arc<T>);
-                    impl<
-                        T: PersistentSubscriptions,
-                    > tonic::server::UnaryService<super::DefineRequest>
-                    for CreateSvc<T> {
-                        type Response = super::super::Empty;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DefineRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PersistentSubscriptions>::create(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateSvc(inner);
-                        let codec = kontiki_proto::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DefineRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PersistentSubscriptions>::create(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/Update" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateSvc<T: PersistentSubscriptions>(pub Arc<T>);
-                    impl<
-                        T: PersistentSubscriptions,
-                    > tonic::server::UnaryService<super::DefineRequest>
-                    for UpdateSvc<T> {
-                        type Response = super::super::Empty;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DefineRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PersistentSubscriptions>::update(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateSvc(inner);
-                        let codec = kontiki_proto::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DefineRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PersistentSubscriptions>::update(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/Delete" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteSvc<T: PersistentSubscriptions>(pub Arc<T>);
-                    impl<
-                        T: PersistentSubscriptions,
-                    > tonic::server::UnaryService<super::DeleteRequest>
-                    for DeleteSvc<T> {
-                        type Response = super::super::Empty;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PersistentSubscriptions>::delete(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteSvc(inner);
-                        let codec = kontiki_proto::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::DeleteRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PersistentSubscriptions>::delete(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/Read" => {
                     #[allow(non_camel_case_types)]
@@ -643,191 +537,36 @@ pub mod persistent_subscriptions_server {
                     Box::pin(fut)
                 }
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/GetInfo" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetInfoSvc<T: PersistentSubscriptions>(pub Arc<T>);
-                    impl<
-                        T: PersistentSubscriptions,
-                    > tonic::server::UnaryService<super::InfoRequest> for GetInfoSvc<T> {
-                        type Response = super::InfoResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InfoRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PersistentSubscriptions>::get_info(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetInfoSvc(inner);
-                        let codec = kontiki_proto::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::InfoRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PersistentSubscriptions>::get_info(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/ReplayParked" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReplayParkedSvc<T: PersistentSubscriptions>(pub Arc<T>);
-                    impl<
-                        T: PersistentSubscriptions,
-                    > tonic::server::UnaryService<super::ReplayRequest>
-                    for ReplayParkedSvc<T> {
-                        type Response = super::super::Empty;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReplayRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PersistentSubscriptions>::replay_parked(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReplayParkedSvc(inner);
-                        let codec = kontiki_proto::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ReplayRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PersistentSubscriptions>::replay_parked(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/List" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSvc<T: PersistentSubscriptions>(pub Arc<T>);
-                    impl<
-                        T: PersistentSubscriptions,
-                    > tonic::server::UnaryService<super::ListRequest> for ListSvc<T> {
-                        type Response = super::ListResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PersistentSubscriptions>::list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSvc(inner);
-                        let codec = kontiki_proto::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::ListRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PersistentSubscriptions>::list(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 "/event_store.client.persistent_subscriptions.PersistentSubscriptions/RestartSubsystem" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestartSubsystemSvc<T: PersistentSubscriptions>(pub Arc<T>);
-                    impl<
-                        T: PersistentSubscriptions,
-                    > tonic::server::UnaryService<super::super::Empty>
-                    for RestartSubsystemSvc<T> {
-                        type Response = super::super::Empty;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::super::Empty>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as PersistentSubscriptions>::restart_subsystem(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestartSubsystemSvc(inner);
-                        let codec = kontiki_proto::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::super::Empty>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as PersistentSubscriptions>::restart_subsystem(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {

@@ -101,51 +101,22 @@ pub mod projections_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use kontiki_proto::unary::{decode, erased_response, typed_request};
+            let server = kontiki_proto::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/event_store.client.projections.Projections/Enable" => {
-                    #[allow(non_camel_case_types)]
-                    struct EnableSvc<T: Projections>(pub Arc<T>);
-                    impl<
-                        T: Projections,
-                    > tonic::server::UnaryService<super::EnableRequest>
-                    for EnableSvc<T> {
-                        type Response = super::super::Empty;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::EnableRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Projections>::enable(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = EnableSvc(inner);
-                        let codec = kontiki_proto::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::EnableRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Projections>::enable(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {

@@ -107,55 +107,22 @@ pub mod server_features_server {
             Poll::Ready(Ok(()))
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use kontiki_proto::unary::{decode, erased_response, typed_request};
+            let server = kontiki_proto::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
             match req.uri().path() {
                 "/event_store.client.server_features.ServerFeatures/GetSupportedMethods" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSupportedMethodsSvc<T: ServerFeatures>(pub Arc<T>);
-                    impl<
-                        T: ServerFeatures,
-                    > tonic::server::UnaryService<super::super::Empty>
-                    for GetSupportedMethodsSvc<T> {
-                        type Response = super::Methods;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::super::Empty>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ServerFeatures>::get_supported_methods(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSupportedMethodsSvc(inner);
-                        let codec = kontiki_proto::codec::Codec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
+                    server.serve(req, decode::<super::super::Empty>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as ServerFeatures>::get_supported_methods(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
                 }
                 _ => {
                     Box::pin(async move {

@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use kontiki_proto::codegen::without_async_trait;
+use kontiki_proto::codegen::{with_shared_transport, without_async_trait};
 use prost::Message as _;
 
 /// If this environment variable is set, the test rewrites the code instead of comparing it.
@@ -35,6 +35,7 @@ fn generate(sources: &Path, into: &Path) {
     for path in file_names(into).into_iter().map(|name| into.join(name)) {
         if path.extension().is_some_and(|extension| extension == "rs") {
             let code = std::fs::read_to_string(&path).expect("it is listed");
+            let code = with_shared_transport(&code, "kontiki_proto::unary");
             std::fs::write(path, without_async_trait(&code)).expect("the file is writable");
         }
     }
