@@ -1,26 +1,9 @@
 //! The admin client: one method for each call of the gRPC API.
 
 use kontiki_proto::{latest, v1};
-use latest::access_client::AccessClient as LatestAccessClient;
 use latest::backup_client::BackupClient as LatestBackupClient;
-use latest::cluster_client::ClusterClient as LatestClusterClient;
-use latest::definitions_client::DefinitionsClient;
-use latest::feeds_client::FeedsClient as LatestFeedsClient;
-use latest::log_client::LogClient as LatestLogClient;
-use latest::mirrors_client::MirrorsClient;
-use latest::queue_client::QueueClient as LatestQueueClient;
-use latest::topics_client::TopicsClient as LatestTopicsClient;
-use v1::access_client::AccessClient;
 use v1::backup_client::BackupClient;
-use v1::cluster_client::ClusterClient;
-use v1::exchanges_client::ExchangesClient;
-use v1::feeds_client::FeedsClient;
-use v1::groups_client::GroupsClient;
-use v1::inspection_client::InspectionClient;
-use v1::pub_sub_client::PubSubClient;
 use v1::queue_client::QueueClient;
-use v1::schemas_client::SchemasClient;
-use v1::topics_client::TopicsClient;
 
 use crate::client::RetryPolicy;
 use crate::{Client, Error};
@@ -49,17 +32,9 @@ macro_rules! queue_calls {
             /// Returns the node's error if the request is rejected, UNAVAILABLE if no node can
             /// serve it within `retry_timeout_ms`, or UNKNOWN if it may have taken effect.
             pub async fn $name(&self, request: v1::$request) -> Result<v1::$response, Error> {
-                let bytes_max = self.client.options().message_bytes_max;
                 let queue = request.queue.clone();
-                self.client
-                    .call_near(&queue, RetryPolicy::$retry, request, |channel, request| async move {
-                        QueueClient::new(channel)
-                            .max_decoding_message_size(bytes_max)
-                            .max_encoding_message_size(bytes_max)
-                            .$name(request)
-                            .await
-                    })
-                    .await
+                let method = v1::queue_client::methods::$name;
+                self.client.call(RetryPolicy::$retry).near(&queue).unary(method, request).await
             }
         )*}
     };
@@ -76,22 +51,12 @@ macro_rules! calls {
             /// Returns the node's error if the request is rejected, UNAVAILABLE if no node can
             /// serve it within `retry_timeout_ms`, or UNKNOWN if it may have taken effect.
             pub async fn $name(&self, request: $api::$request) -> Result<$api::$response, Error> {
-                let bytes_max = self.client.options().message_bytes_max;
-                self.client
-                    .call(RetryPolicy::$retry, request, |channel, request| async move {
-                        $service::new(channel)
-                            .max_decoding_message_size(bytes_max)
-                            .max_encoding_message_size(bytes_max)
-                            .$name(request)
-                            .await
-                    })
-                    .await
+                let method = $api::$service::methods::$name;
+                self.client.call(RetryPolicy::$retry).unary(method, request).await
             }
         )*}
     };
 }
-
-use v1::log_client::LogClient;
 
 /// The calls of [`Admin`] whose messages have more fields in [`latest`]. Created by
 /// [`Admin::latest`].
@@ -111,228 +76,228 @@ impl Admin {
 calls! {
     impl LatestAdmin using latest;
     /// Like [`Admin::describe_cluster`], and reports halted replicas and replica moves.
-    LatestClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+    cluster_client Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     /// Returns the queues, groups, subscriptions and transactions that need attention.
-    LatestClusterClient Always diagnose(DiagnoseRequest) -> DiagnoseResponse;
+    cluster_client Always diagnose(DiagnoseRequest) -> DiagnoseResponse;
     /// Like [`Admin::describe_queue`], and reports the usage of the queue's limits.
-    LatestQueueClient Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
+    queue_client Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
     /// Selects the replica moves that the cluster starts by itself.
-    LatestClusterClient Always set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
+    cluster_client Always set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
     /// Starts moving a partition, a queue or an event store to another shard.
-    LatestClusterClient IfNoEffect move_partition(MovePartitionRequest) -> MovePartitionResponse;
+    cluster_client IfNoEffect move_partition(MovePartitionRequest) -> MovePartitionResponse;
     /// Returns the unfinished partition moves, or the last move of each partition of one topic.
-    LatestClusterClient Always list_partition_moves(ListPartitionMovesRequest)
+    cluster_client Always list_partition_moves(ListPartitionMovesRequest)
         -> ListPartitionMovesResponse;
     /// Cancels running partition moves.
-    LatestClusterClient Always cancel_partition_moves(CancelPartitionMovesRequest)
+    cluster_client Always cancel_partition_moves(CancelPartitionMovesRequest)
         -> CancelPartitionMovesResponse;
     /// Starts the moves that spread partitions evenly over the shards, or only returns the plan.
-    LatestClusterClient IfNoEffect rebalance_partitions(RebalancePartitionsRequest)
+    cluster_client IfNoEffect rebalance_partitions(RebalancePartitionsRequest)
         -> RebalancePartitionsResponse;
     /// Like [`Admin::add_rule`], with all permissions and resource types.
-    LatestAccessClient Always add_rule(AddRuleRequest) -> AddRuleResponse;
+    access_client Always add_rule(AddRuleRequest) -> AddRuleResponse;
     /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.
-    LatestAccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
+    access_client Always list_rules(ListRulesRequest) -> ListRulesResponse;
     /// Like [`Admin::describe_topic`], and reports each partition's last stable offset.
-    LatestTopicsClient Always describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
+    topics_client Always describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
     /// Like [`Admin::list_offsets`], with an isolation level and queries for the last records.
-    LatestLogClient Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
+    log_client Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
     /// Gives up a record batch of which no replica has an intact copy.
-    LatestLogClient IfNoEffect skip_damaged(SkipDamagedRequest) -> SkipDamagedResponse;
+    log_client IfNoEffect skip_damaged(SkipDamagedRequest) -> SkipDamagedResponse;
     /// Returns the backup that a standby holds or is applying.
-    LatestBackupClient Always describe_standby(DescribeStandbyRequest) -> DescribeStandbyResponse;
+    backup_client Always describe_standby(DescribeStandbyRequest) -> DescribeStandbyResponse;
     /// Begins or resumes applying a backup to a standby.
-    LatestBackupClient Always follow_backup(FollowBackupRequest) -> BeginRestoreResponse;
+    backup_client Always follow_backup(FollowBackupRequest) -> BeginRestoreResponse;
     /// Makes a key range of a standby's shard equal to the rows of a backup.
-    LatestBackupClient Always replace_range(ReplaceRangeRequest) -> RestorePartResponse;
+    backup_client Always replace_range(ReplaceRangeRequest) -> RestorePartResponse;
     /// Reports that a standby has all parts of its backup.
-    LatestBackupClient Always complete_backup(FinishRestoreRequest) -> FinishRestoreResponse;
+    backup_client Always complete_backup(FinishRestoreRequest) -> FinishRestoreResponse;
     /// Returns the definitions of topics, queues and other objects.
-    DefinitionsClient Always export_definitions(ExportDefinitionsRequest)
+    definitions_client Always export_definitions(ExportDefinitionsRequest)
         -> ExportDefinitionsResponse;
     /// Validates definitions, and returns the changes that make the cluster match them.
-    DefinitionsClient Always plan_definitions(PlanDefinitionsRequest) -> PlanDefinitionsResponse;
+    definitions_client Always plan_definitions(PlanDefinitionsRequest) -> PlanDefinitionsResponse;
     /// Makes one change of a plan.
-    DefinitionsClient Always apply_definition(ApplyDefinitionRequest) -> ApplyDefinitionResponse;
+    definitions_client Always apply_definition(ApplyDefinitionRequest) -> ApplyDefinitionResponse;
     /// Creates a mirror of a Kafka topic, or updates its partitions and configs.
-    MirrorsClient Always sync_mirror(SyncMirrorRequest) -> SyncMirrorResponse;
+    mirrors_client Always sync_mirror(SyncMirrorRequest) -> SyncMirrorResponse;
     /// Returns one page of mirrors.
-    MirrorsClient Always list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
+    mirrors_client Always list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
     /// Copies a range of a partition's offsets to a mirror.
-    MirrorsClient Always append_mirror(AppendMirrorRequest) -> AppendMirrorResponse;
+    mirrors_client Always append_mirror(AppendMirrorRequest) -> AppendMirrorResponse;
     /// Copies committed offsets of a consumer group from the source of mirrors.
-    MirrorsClient Always copy_offsets(CopyOffsetsRequest) -> CopyOffsetsResponse;
+    mirrors_client Always copy_offsets(CopyOffsetsRequest) -> CopyOffsetsResponse;
     /// Makes a mirror an ordinary topic.
-    MirrorsClient Always promote_mirror(PromoteMirrorRequest) -> PromoteMirrorResponse;
+    mirrors_client Always promote_mirror(PromoteMirrorRequest) -> PromoteMirrorResponse;
     /// Omits the record at which a feed is paused because its queue refuses that record.
-    LatestFeedsClient IfNoEffect skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
+    feeds_client IfNoEffect skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
 }
 
 calls! {
     impl Admin using v1;
     /// Creates a topic.
-    TopicsClient IfNoEffect create_topic(CreateTopicRequest) -> CreateTopicResponse;
+    topics_client IfNoEffect create_topic(CreateTopicRequest) -> CreateTopicResponse;
     /// Changes settings of a topic.
-    TopicsClient IfNoEffect alter_topic(AlterTopicRequest) -> AlterTopicResponse;
+    topics_client IfNoEffect alter_topic(AlterTopicRequest) -> AlterTopicResponse;
     /// Returns the settings, partitions, sizes and offsets of a topic.
-    TopicsClient Always describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
+    topics_client Always describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
     /// Returns one page of topic names.
-    TopicsClient Always list_topics(ListTopicsRequest) -> ListTopicsResponse;
+    topics_client Always list_topics(ListTopicsRequest) -> ListTopicsResponse;
     /// Deletes a topic and its records.
-    TopicsClient IfNoEffect delete_topic(DeleteTopicRequest) -> DeleteTopicResponse;
+    topics_client IfNoEffect delete_topic(DeleteTopicRequest) -> DeleteTopicResponse;
     /// Increases the number of partitions of a topic.
-    TopicsClient IfNoEffect add_partitions(AddPartitionsRequest) -> AddPartitionsResponse;
+    topics_client IfNoEffect add_partitions(AddPartitionsRequest) -> AddPartitionsResponse;
 
     /// Creates a feed: a durable subscription that copies its records to a queue.
-    FeedsClient IfNoEffect create_feed(CreateFeedRequest) -> CreateFeedResponse;
+    feeds_client IfNoEffect create_feed(CreateFeedRequest) -> CreateFeedResponse;
     /// Returns the definition and progress of a feed.
-    FeedsClient Always describe_feed(DescribeFeedRequest) -> DescribeFeedResponse;
+    feeds_client Always describe_feed(DescribeFeedRequest) -> DescribeFeedResponse;
 
     /// Adds a schema to a subject as its next version, or returns the version that already has it.
-    SchemasClient Always register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse;
+    schemas_client Always register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse;
     /// Returns the reasons why a schema could not be added to a subject, if any.
-    SchemasClient Always check_schema(CheckSchemaRequest) -> CheckSchemaResponse;
+    schemas_client Always check_schema(CheckSchemaRequest) -> CheckSchemaResponse;
     /// Returns the version of a subject that has a given schema.
-    SchemasClient Always lookup_schema(LookupSchemaRequest) -> LookupSchemaResponse;
+    schemas_client Always lookup_schema(LookupSchemaRequest) -> LookupSchemaResponse;
     /// Returns a schema by its id, and the versions that have it.
-    SchemasClient Always get_schema(GetSchemaRequest) -> GetSchemaResponse;
+    schemas_client Always get_schema(GetSchemaRequest) -> GetSchemaResponse;
     /// Returns one version of a subject.
-    SchemasClient Always get_schema_version(GetSchemaVersionRequest) -> GetSchemaVersionResponse;
+    schemas_client Always get_schema_version(GetSchemaVersionRequest) -> GetSchemaVersionResponse;
     /// Returns one page of subject names.
-    SchemasClient Always list_subjects(ListSubjectsRequest) -> ListSubjectsResponse;
+    schemas_client Always list_subjects(ListSubjectsRequest) -> ListSubjectsResponse;
     /// Returns the versions and converters of a subject.
-    SchemasClient Always describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse;
+    schemas_client Always describe_subject(DescribeSubjectRequest) -> DescribeSubjectResponse;
     /// Deletes one version of a subject, or all of them.
-    SchemasClient IfNoEffect delete_schemas(DeleteSchemasRequest) -> DeleteSchemasResponse;
+    schemas_client IfNoEffect delete_schemas(DeleteSchemasRequest) -> DeleteSchemasResponse;
     /// Returns the settings of a subject or of the registry.
-    SchemasClient Always get_schema_config(GetSchemaConfigRequest) -> SchemaConfig;
+    schemas_client Always get_schema_config(GetSchemaConfigRequest) -> SchemaConfig;
     /// Changes the settings of a subject or of the registry.
-    SchemasClient Always alter_schema_config(AlterSchemaConfigRequest) -> SchemaConfig;
+    schemas_client Always alter_schema_config(AlterSchemaConfigRequest) -> SchemaConfig;
     /// Adds a converter to a subject, or replaces the one between the same versions.
-    SchemasClient Always set_converter(SetConverterRequest) -> SetConverterResponse;
+    schemas_client Always set_converter(SetConverterRequest) -> SetConverterResponse;
     /// Deletes a converter.
-    SchemasClient IfNoEffect delete_converter(DeleteConverterRequest) -> DeleteConverterResponse;
+    schemas_client IfNoEffect delete_converter(DeleteConverterRequest) -> DeleteConverterResponse;
 
     /// Creates a queue.
-    QueueClient IfNoEffect create_queue(CreateQueueRequest) -> CreateQueueResponse;
+    queue_client IfNoEffect create_queue(CreateQueueRequest) -> CreateQueueResponse;
     /// Changes settings of a queue.
-    QueueClient IfNoEffect alter_queue(AlterQueueRequest) -> AlterQueueResponse;
+    queue_client IfNoEffect alter_queue(AlterQueueRequest) -> AlterQueueResponse;
     /// Returns the settings of a queue and its number of messages in each state.
-    QueueClient Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
+    queue_client Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
     /// Returns one page of queue names.
-    QueueClient Always list_queues(ListQueuesRequest) -> ListQueuesResponse;
+    queue_client Always list_queues(ListQueuesRequest) -> ListQueuesResponse;
     /// Deletes a queue and its messages.
-    QueueClient IfNoEffect delete_queue(DeleteQueueRequest) -> DeleteQueueResponse;
+    queue_client IfNoEffect delete_queue(DeleteQueueRequest) -> DeleteQueueResponse;
     /// Deletes the available and scheduled messages of a queue. Leased messages remain.
-    QueueClient IfNoEffect purge_queue(PurgeQueueRequest) -> PurgeQueueResponse;
+    queue_client IfNoEffect purge_queue(PurgeQueueRequest) -> PurgeQueueResponse;
     /// Examines the next part of a queue, and returns the messages that match a filter.
-    InspectionClient Always scan_queue(ScanQueueRequest) -> ScanQueueResponse;
+    inspection_client Always scan_queue(ScanQueueRequest) -> ScanQueueResponse;
     /// Examines the next part of a queue, and counts its messages by dead-letter reason and origin.
-    InspectionClient Always summarize_queue(SummarizeQueueRequest) -> SummarizeQueueResponse;
+    inspection_client Always summarize_queue(SummarizeQueueRequest) -> SummarizeQueueResponse;
     /// Deletes messages by their ids. It is safe to repeat after UNKNOWN, but then counts the
     /// messages that are already deleted as skipped.
-    InspectionClient IfNoEffect delete_messages(DeleteMessagesRequest) -> DeleteMessagesResponse;
+    inspection_client IfNoEffect delete_messages(DeleteMessagesRequest) -> DeleteMessagesResponse;
     /// Starts a background redrive, which moves messages of a queue to another queue or back to
     /// their source queues.
-    QueueClient IfNoEffect start_redrive(RedriveRequest) -> StartRedriveResponse;
+    queue_client IfNoEffect start_redrive(RedriveRequest) -> StartRedriveResponse;
     /// Returns the recent redrives of a queue, newest first.
-    QueueClient Always list_redrives(ListRedrivesRequest) -> ListRedrivesResponse;
+    queue_client Always list_redrives(ListRedrivesRequest) -> ListRedrivesResponse;
     /// Returns the progress of a redrive.
-    QueueClient Always describe_redrive(DescribeRedriveRequest) -> DescribeRedriveResponse;
+    queue_client Always describe_redrive(DescribeRedriveRequest) -> DescribeRedriveResponse;
     /// Cancels a redrive. Has no effect if the redrive has finished.
-    QueueClient Always cancel_redrive(CancelRedriveRequest) -> CancelRedriveResponse;
+    queue_client Always cancel_redrive(CancelRedriveRequest) -> CancelRedriveResponse;
 
     /// Creates an exchange. Succeeds if an identical exchange already exists.
-    ExchangesClient Always create_exchange(CreateExchangeRequest) -> CreateExchangeResponse;
+    exchanges_client Always create_exchange(CreateExchangeRequest) -> CreateExchangeResponse;
     /// Deletes an exchange and its bindings.
-    ExchangesClient IfNoEffect delete_exchange(DeleteExchangeRequest) -> DeleteExchangeResponse;
+    exchanges_client IfNoEffect delete_exchange(DeleteExchangeRequest) -> DeleteExchangeResponse;
     /// Returns one page of exchanges.
-    ExchangesClient Always list_exchanges(ListExchangesRequest) -> ListExchangesResponse;
+    exchanges_client Always list_exchanges(ListExchangesRequest) -> ListExchangesResponse;
     /// Returns the definition of an exchange.
-    ExchangesClient Always describe_exchange(DescribeExchangeRequest)
+    exchanges_client Always describe_exchange(DescribeExchangeRequest)
         -> DescribeExchangeResponse;
     /// Binds a queue or an exchange to an exchange. Succeeds if the binding already exists.
-    ExchangesClient Always bind(BindRequest) -> BindResponse;
+    exchanges_client Always bind(BindRequest) -> BindResponse;
     /// Deletes a binding. Succeeds if the binding does not exist.
-    ExchangesClient Always unbind(UnbindRequest) -> UnbindResponse;
+    exchanges_client Always unbind(UnbindRequest) -> UnbindResponse;
     /// Returns one page of bindings.
-    ExchangesClient Always list_bindings(ListBindingsRequest) -> ListBindingsResponse;
+    exchanges_client Always list_bindings(ListBindingsRequest) -> ListBindingsResponse;
     /// Publishes messages to an exchange. Messages fail individually, so check every result.
     ///
     /// The request is not retried if it may have been stored. To retry safely after UNKNOWN, give
     /// each message a deduplication id and publish it again.
-    ExchangesClient IfNoEffect publish(PublishRequest) -> PublishResponse;
+    exchanges_client IfNoEffect publish(PublishRequest) -> PublishResponse;
 
     /// Creates a durable subscription.
-    PubSubClient IfNoEffect create_subscription(CreateSubscriptionRequest)
+    pub_sub_client IfNoEffect create_subscription(CreateSubscriptionRequest)
         -> CreateSubscriptionResponse;
     /// Deletes a durable subscription.
-    PubSubClient IfNoEffect delete_subscription(DeleteSubscriptionRequest)
+    pub_sub_client IfNoEffect delete_subscription(DeleteSubscriptionRequest)
         -> DeleteSubscriptionResponse;
     /// Returns one page of durable subscriptions, and all open subscriptions.
-    PubSubClient Always list_subscriptions(ListSubscriptionsRequest) -> ListSubscriptionsResponse;
+    pub_sub_client Always list_subscriptions(ListSubscriptionsRequest) -> ListSubscriptionsResponse;
 
     /// Returns one page of consumer groups.
-    GroupsClient Always list_groups(ListGroupsRequest) -> ListGroupsResponse;
+    groups_client Always list_groups(ListGroupsRequest) -> ListGroupsResponse;
     /// Returns the members, committed offsets and lag of a consumer group.
-    GroupsClient Always describe_group(DescribeGroupRequest) -> DescribeGroupResponse;
+    groups_client Always describe_group(DescribeGroupRequest) -> DescribeGroupResponse;
     /// Sets the committed offsets of a consumer group that has no members. Partitions fail
     /// individually, so check the failures in the response.
-    GroupsClient Always reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse;
+    groups_client Always reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse;
     /// Deletes a consumer group that has no members.
-    GroupsClient IfNoEffect delete_group(DeleteGroupRequest) -> DeleteGroupResponse;
+    groups_client IfNoEffect delete_group(DeleteGroupRequest) -> DeleteGroupResponse;
 
     /// Returns the nodes and shards of the cluster.
-    ClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+    cluster_client Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     /// Adds a node to the cluster.
-    ClusterClient IfNoEffect add_node(AddNodeRequest) -> AddNodeResponse;
+    cluster_client IfNoEffect add_node(AddNodeRequest) -> AddNodeResponse;
     /// Starts removing a node from the cluster. Its shards move to other nodes first.
-    ClusterClient IfNoEffect remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
+    cluster_client IfNoEffect remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
     /// Cancels the removal of a node.
-    ClusterClient Always keep_node(KeepNodeRequest) -> KeepNodeResponse;
+    cluster_client Always keep_node(KeepNodeRequest) -> KeepNodeResponse;
     /// Moves a shard to a set of nodes.
-    ClusterClient IfNoEffect move_shard(MoveShardRequest) -> MoveShardResponse;
+    cluster_client IfNoEffect move_shard(MoveShardRequest) -> MoveShardResponse;
     /// Transfers the leadership of a shard to another of its replicas.
-    ClusterClient IfNoEffect transfer_leadership(TransferLeadershipRequest)
+    cluster_client IfNoEffect transfer_leadership(TransferLeadershipRequest)
         -> TransferLeadershipResponse;
     /// Adds shards and waits until they serve, or only returns the plan.
-    ClusterClient Always add_shards(AddShardsRequest) -> AddShardsResponse;
+    cluster_client Always add_shards(AddShardsRequest) -> AddShardsResponse;
     /// Spreads shards and leaderships evenly over the nodes, or only returns the plan.
-    ClusterClient IfNoEffect rebalance(RebalanceRequest) -> RebalanceResponse;
+    cluster_client IfNoEffect rebalance(RebalanceRequest) -> RebalanceResponse;
     /// Raises the cluster's feature level. All nodes must run a release that supports it.
-    ClusterClient Always raise_feature_level(RaiseFeatureLevelRequest)
+    cluster_client Always raise_feature_level(RaiseFeatureLevelRequest)
         -> RaiseFeatureLevelResponse;
 
     /// Starts a backup by taking a point-in-time copy of all shards. The nodes keep the copies
     /// until the backup ends or expires.
-    BackupClient Always begin_backup(BeginBackupRequest) -> BeginBackupResponse;
+    backup_client Always begin_backup(BeginBackupRequest) -> BeginBackupResponse;
     /// Keeps a backup from expiring. Call this at least once a minute.
-    BackupClient Always keep_backup(KeepBackupRequest) -> KeepBackupResponse;
+    backup_client Always keep_backup(KeepBackupRequest) -> KeepBackupResponse;
     /// Ends a backup and releases its copies of the shards.
-    BackupClient Always end_backup(EndBackupRequest) -> EndBackupResponse;
+    backup_client Always end_backup(EndBackupRequest) -> EndBackupResponse;
     /// Reports that a backup has been stored completely, for the cluster's metrics.
-    BackupClient Always record_backup(RecordBackupRequest) -> RecordBackupResponse;
+    backup_client Always record_backup(RecordBackupRequest) -> RecordBackupResponse;
     /// Prepares a new cluster for restoring a backup, or returns the progress of the restore.
-    BackupClient Always begin_restore(BeginRestoreRequest) -> BeginRestoreResponse;
+    backup_client Always begin_restore(BeginRestoreRequest) -> BeginRestoreResponse;
     /// Uploads the next part of a shard's backup during a restore.
-    BackupClient Always restore_part(RestorePartRequest) -> RestorePartResponse;
+    backup_client Always restore_part(RestorePartRequest) -> RestorePartResponse;
     /// Completes a restore. The cluster then serves the restored data.
-    BackupClient Always finish_restore(FinishRestoreRequest) -> FinishRestoreResponse;
+    backup_client Always finish_restore(FinishRestoreRequest) -> FinishRestoreResponse;
 
     /// Looks up offsets. Partitions fail individually, so check every result.
-    LogClient Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
+    log_client Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
     /// Allocates an id for an idempotent producer, or bumps the epoch of an existing id. An id that
     /// is never used takes no resources.
-    LogClient Always init_producer(InitProducerRequest) -> InitProducerResponse;
+    log_client Always init_producer(InitProducerRequest) -> InitProducerResponse;
     /// Deletes the records below an offset. Partitions fail individually, so check every result.
-    LogClient Always delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse;
+    log_client Always delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse;
     /// Sends a single produce request, without batching, sequence numbers or retries of failed
     /// partitions. Intended for tools and tests. Partitions fail individually, so check every
     /// result.
-    LogClient IfNoEffect produce(ProduceRequest) -> ProduceResponse;
+    log_client IfNoEffect produce(ProduceRequest) -> ProduceResponse;
     /// Sends a single fetch request, without prefetching. Intended for tools and tests. Partitions
     /// fail individually, so check every result.
-    LogClient Always fetch(FetchRequest) -> FetchResponse;
+    log_client Always fetch(FetchRequest) -> FetchResponse;
 }
 
 queue_calls! {
@@ -369,7 +334,9 @@ impl Admin {
         let bytes_max = self.client.options().message_bytes_max;
         let queue = request.receive.as_ref().map_or_else(String::new, |of| of.queue.clone());
         self.client
-            .call_near(&queue, RetryPolicy::Always, request, |channel, request| async move {
+            .call(RetryPolicy::Always)
+            .near(&queue)
+            .custom(request, |channel, request| async move {
                 let mut queues = QueueClient::new(channel).max_decoding_message_size(bytes_max);
                 queues.receive_attempt(request).await
             })
@@ -394,7 +361,8 @@ impl Admin {
     ) -> Result<v1::RedriveProgress, Error> {
         let mut updates = self
             .client
-            .call(RetryPolicy::IfNoEffect, request, |channel, mut request| async move {
+            .call(RetryPolicy::IfNoEffect)
+            .custom(request, |channel, mut request| async move {
                 // No timeout: a redrive can run arbitrarily long.
                 request.metadata_mut().remove("grpc-timeout");
                 QueueClient::new(channel).redrive(request).await
@@ -434,7 +402,7 @@ impl Admin {
                 .read_backup(request)
                 .await
         };
-        self.client.call(RetryPolicy::Always, request, read).await.map(BackupParts)
+        self.client.call(RetryPolicy::Always).custom(request, read).await.map(BackupParts)
     }
 
     pub(crate) fn new(client: Client) -> Self {
@@ -473,7 +441,7 @@ impl LatestAdmin {
             let mut backups = LatestBackupClient::new(channel).max_decoding_message_size(bytes_max);
             backups.read_backup(request).await
         };
-        self.client.call(RetryPolicy::Always, request, read).await.map(LatestBackupParts)
+        self.client.call(RetryPolicy::Always).custom(request, read).await.map(LatestBackupParts)
     }
 }
 
@@ -494,33 +462,33 @@ impl LatestBackupParts {
 calls! {
     impl Admin using v1;
     /// Returns the principal that this client is authenticated as.
-    AccessClient Always who_am_i(WhoAmIRequest) -> WhoAmIResponse;
+    access_client Always who_am_i(WhoAmIRequest) -> WhoAmIResponse;
     /// Creates a user.
-    AccessClient IfNoEffect create_user(CreateUserRequest) -> CreateUserResponse;
+    access_client IfNoEffect create_user(CreateUserRequest) -> CreateUserResponse;
     /// Changes the password, roles or limits of a user.
-    AccessClient Always alter_user(AlterUserRequest) -> AlterUserResponse;
+    access_client Always alter_user(AlterUserRequest) -> AlterUserResponse;
     /// Changes the given limits of a user and leaves the others unchanged.
-    AccessClient Always alter_user_limits(AlterUserLimitsRequest) -> AlterUserLimitsResponse;
+    access_client Always alter_user_limits(AlterUserLimitsRequest) -> AlterUserLimitsResponse;
     /// Deletes a user.
-    AccessClient IfNoEffect delete_user(DeleteUserRequest) -> DeleteUserResponse;
+    access_client IfNoEffect delete_user(DeleteUserRequest) -> DeleteUserResponse;
     /// Returns one page of users, ordered by name.
-    AccessClient Always list_users(ListUsersRequest) -> ListUsersResponse;
+    access_client Always list_users(ListUsersRequest) -> ListUsersResponse;
     /// Creates an access key. Its secret is returned only once.
-    AccessClient IfNoEffect
+    access_client IfNoEffect
     create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
     /// Deletes an access key.
-    AccessClient IfNoEffect
+    access_client IfNoEffect
     delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
     /// Creates a role.
-    AccessClient IfNoEffect create_role(CreateRoleRequest) -> CreateRoleResponse;
+    access_client IfNoEffect create_role(CreateRoleRequest) -> CreateRoleResponse;
     /// Deletes a role. The role must not be assigned to any user.
-    AccessClient IfNoEffect delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
+    access_client IfNoEffect delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
     /// Returns all roles.
-    AccessClient Always list_roles(ListRolesRequest) -> ListRolesResponse;
+    access_client Always list_roles(ListRolesRequest) -> ListRolesResponse;
     /// Adds an access rule.
-    AccessClient Always add_rule(AddRuleRequest) -> AddRuleResponse;
+    access_client Always add_rule(AddRuleRequest) -> AddRuleResponse;
     /// Deletes an access rule.
-    AccessClient IfNoEffect delete_rule(DeleteRuleRequest) -> DeleteRuleResponse;
+    access_client IfNoEffect delete_rule(DeleteRuleRequest) -> DeleteRuleResponse;
     /// Returns all access rules.
-    AccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
+    access_client Always list_rules(ListRulesRequest) -> ListRulesResponse;
 }

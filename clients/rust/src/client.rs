@@ -1,18 +1,17 @@
-//! The client handle and its retry loop, shared by producers, consumers and the admin client. A
-//! call tries the nodes in turn until one responds, and is retried where that is safe.
+//! The client handle, shared by producers, consumers and the admin client.
 
-use std::future::Future;
+mod retry;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kontiki_proto::v1;
 use tokio::sync::watch;
-use tonic::{Request, Response, Status};
-use v1::log_client::LogClient;
+use v1::log_client::{LogClient, methods};
 
+pub(crate) use self::retry::{Caller, RetryPolicy};
 use crate::availability::Availability;
-use crate::backoff::Retries;
 use crate::conversion::Conversion;
 use crate::metadata::MetadataCache;
 use crate::pool::{Connect, Pool, Tcp};
@@ -41,18 +40,6 @@ struct Shared {
 
 /// Timeout of a metadata request to one node. It is short because nodes serve metadata from memory.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time without a response after which a node is reported as unresponsive. The call keeps waiting,
-/// because some calls are slow.
-const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
-
-/// Whether a call may be retried after an attempt with an unknown outcome.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RetryPolicy {
-    /// Always retry: the call is read-only or idempotent.
-    Always,
-    /// Retry only if the failed attempt is known to have changed nothing.
-    IfNoEffect,
-}
 
 impl Client {
     /// Creates a client. It connects to the nodes on first use.
@@ -230,15 +217,9 @@ impl Client {
         &self,
         request: v1::MetadataRequest,
     ) -> Result<v1::MetadataResponse, Error> {
-        let response = self
-            .call_within(
-                None,
-                self.request_timeout().min(METADATA_TIMEOUT),
-                RetryPolicy::Always,
-                request,
-                |channel, request| async move { self.log(channel).metadata(request).await },
-            )
-            .await?;
+        let call =
+            self.call(RetryPolicy::Always).timeout(self.request_timeout().min(METADATA_TIMEOUT));
+        let response = call.unary(methods::metadata, request).await?;
         self.cache().update(&response);
         // If a partition has no known leader, the responding node may be cut off from the cluster.
         // Ask another node next time.
@@ -283,169 +264,5 @@ impl Client {
             }
             client.shared.refreshing.store(false, Ordering::Release);
         });
-    }
-
-    /// Makes a call, trying the nodes in turn and retrying with backoff until one responds.
-    pub(crate) async fn call<Q, A, F, Fut>(
-        &self,
-        retry_policy: RetryPolicy,
-        request: Q,
-        send: F,
-    ) -> Result<A, Error>
-    where
-        Q: Clone,
-        F: Fn(Channel, Request<Q>) -> Fut,
-        Fut: Future<Output = Result<Response<A>, Status>>,
-    {
-        self.call_within(None, self.request_timeout(), retry_policy, request, send).await
-    }
-
-    /// Returns the timeout of one attempt.
-    pub(crate) fn request_timeout(&self) -> Duration {
-        Duration::from_millis(self.options().request_timeout_ms)
-    }
-
-    /// Like [`Client::call`], but tries the queue's leader first, if known. Any other node would
-    /// have to forward the request.
-    pub(crate) async fn call_near<Q, A, F, Fut>(
-        &self,
-        queue: &str,
-        retry_policy: RetryPolicy,
-        request: Q,
-        send: F,
-    ) -> Result<A, Error>
-    where
-        Q: Clone,
-        F: Fn(Channel, Request<Q>) -> Fut,
-        Fut: Future<Output = Result<Response<A>, Status>>,
-    {
-        self.call_near_within(queue, self.request_timeout(), retry_policy, request, send).await
-    }
-
-    /// Like [`Client::call_near`], but with `timeout` for each attempt.
-    pub(crate) async fn call_near_within<Q, A, F, Fut>(
-        &self,
-        queue: &str,
-        timeout: Duration,
-        retry_policy: RetryPolicy,
-        request: Q,
-        send: F,
-    ) -> Result<A, Error>
-    where
-        Q: Clone,
-        F: Fn(Channel, Request<Q>) -> Fut,
-        Fut: Future<Output = Result<Response<A>, Status>>,
-    {
-        if self.cache().is_stale(queue) {
-            self.refresh_soon(&Arc::from(queue));
-        }
-        self.call_within(Some(queue), timeout, retry_policy, request, send).await
-    }
-
-    /// Like [`Client::call`], but with `timeout` for each attempt.
-    pub(crate) async fn call_within<Q, A, F, Fut>(
-        &self,
-        queue: Option<&str>,
-        timeout: Duration,
-        retry_policy: RetryPolicy,
-        request: Q,
-        send: F,
-    ) -> Result<A, Error>
-    where
-        Q: Clone,
-        F: Fn(Channel, Request<Q>) -> Fut,
-        Fut: Future<Output = Result<Response<A>, Status>>,
-    {
-        let mut retries = Retries::new(self.options());
-        // Set once any attempt has an unknown outcome. The call may then have succeeded, whatever
-        // later attempts report.
-        let mut unknown = false;
-        let finish = |unknown: bool, failure: Error| {
-            if unknown { failure.after_unknown() } else { failure }
-        };
-        loop {
-            let mut last = None;
-            for address in self.cache().candidates_near(queue) {
-                // Boxed to keep the futures of all callers small.
-                let attempt = Box::pin(self.attempt(&address, timeout, request.clone(), &send));
-                // Calls to a queue may be long polls, so only other calls report a slow node.
-                let response = if queue.is_none() {
-                    self.report_if_slow(&address, attempt).await
-                } else {
-                    attempt.await
-                };
-                let failure = match response {
-                    Ok(response) => {
-                        self.shared.availability.on_response();
-                        // Prefer this node for later calls. Calls for a queue are an exception,
-                        // because they go to that queue's leader.
-                        if queue.is_none() {
-                            self.cache().prefer(&address);
-                        }
-                        return Ok(response);
-                    }
-                    Err(failure) => failure,
-                };
-                self.cache().avoid(&address);
-                let safe = failure.surely_not_done() || retry_policy == RetryPolicy::Always;
-                if !failure.is_retriable() {
-                    self.shared.availability.on_response();
-                }
-                if !(safe && failure.is_retriable()) {
-                    return Err(finish(unknown, failure));
-                }
-                self.shared.availability.on_failure(&failure);
-                unknown |= !failure.surely_not_done();
-                tracing::debug!(%address, error = %failure, "request failed; retrying");
-                last = Some(failure);
-                if retries.is_expired() {
-                    break;
-                }
-            }
-            let last = last.expect("there is at least one bootstrap address");
-            if !retries.wait(&last).await {
-                return Err(finish(unknown, last));
-            }
-        }
-    }
-
-    async fn attempt<Q, A, F, Fut>(
-        &self,
-        address: &Arc<str>,
-        timeout: Duration,
-        request: Q,
-        send: &F,
-    ) -> Result<A, Error>
-    where
-        F: Fn(Channel, Request<Q>) -> Fut,
-        Fut: Future<Output = Result<Response<A>, Status>>,
-    {
-        let channel = self.channel(address).await?;
-        let mut request = Request::new(request);
-        request.set_timeout(timeout);
-        let failure = match tokio::time::timeout(timeout, send(channel, request)).await {
-            Ok(Ok(response)) => return Ok(response.into_inner()),
-            Ok(Err(status)) => Error::from_status(&status, address),
-            Err(_) => {
-                let ms = timeout.as_millis();
-                let message = format!("{address} did not respond within {ms} ms");
-                Error::new(v1::ErrorKind::Unknown, message)
-            }
-        };
-        if failure.kind == v1::ErrorKind::Unknown && failure.code == 0 {
-            self.pool().discard(address);
-        }
-        Err(failure)
-    }
-
-    /// Awaits a response, and reports the node as unresponsive if it takes too long.
-    async fn report_if_slow<T>(&self, address: &str, response: impl Future<Output = T>) -> T {
-        tokio::pin!(response);
-        if let Ok(response) = tokio::time::timeout(UNRESPONSIVE_AFTER, &mut response).await {
-            return response;
-        }
-        let message = format!("{address} has not responded for {} s", UNRESPONSIVE_AFTER.as_secs());
-        self.shared.availability.on_stall(&Error::new(v1::ErrorKind::Unavailable, message));
-        response.await
     }
 }

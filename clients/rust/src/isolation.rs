@@ -43,9 +43,10 @@ impl Client {
         &self,
         request: v1::ListOffsetsRequest,
     ) -> Result<v1::ListOffsetsResponse, Error> {
-        self.call(RetryPolicy::Always, request, |channel, request| async move {
-            self.log(channel).list_offsets(self.isolation().apply(request)).await
-        })
-        .await
+        self.call(RetryPolicy::Always)
+            .custom(request, |channel, request| async move {
+                self.log(channel).list_offsets(self.isolation().apply(request)).await
+            })
+            .await
     }
 }

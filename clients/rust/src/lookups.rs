@@ -7,6 +7,7 @@ use kontiki_proto::{details, v1};
 use tonic::{Response, Status};
 use v1::lookups_client::LookupsClient;
 
+use crate::client::Caller;
 use crate::client::RetryPolicy::Always;
 use crate::security::Channel;
 use crate::{Client, Error, codes};
@@ -76,11 +77,7 @@ impl Lookups {
             let send = |channel, request| async move {
                 without_retry_if_behind(self.service(channel).get(request).await)
             };
-            let call = self
-                .client
-                .call_within(Some(&self.topic), self.timeout(), Always, request, send)
-                .await;
-            let found = call??.records;
+            let found = self.call().custom(request, send).await??.records;
             if found.is_empty() {
                 return Err(Error::new(v1::ErrorKind::Internal, "lookup response has no entries"));
             }
@@ -102,12 +99,13 @@ impl Lookups {
         let send = |channel, request| async move {
             without_retry_if_behind(self.service(channel).list(request).await)
         };
-        self.client.call_within(Some(&self.topic), self.timeout(), Always, request, send).await?
+        self.call().custom(request, send).await?
     }
 
-    fn timeout(&self) -> Duration {
+    fn call(&self) -> Caller<'_> {
         let wait_ms = self.after.as_ref().map_or(0, |after| after.timeout_ms.max(5_000));
-        self.client.request_timeout() + Duration::from_millis(wait_ms.into())
+        let timeout = self.client.request_timeout() + Duration::from_millis(wait_ms.into());
+        self.client.call(Always).near_cached(Some(&self.topic)).timeout(timeout)
     }
 
     fn service(&self, channel: Channel) -> LookupsClient<Channel> {

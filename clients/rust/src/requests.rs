@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_proto::v1;
-use v1::requests_client::RequestsClient;
+use v1::requests_client::methods;
 
 use crate::client::RetryPolicy;
 use crate::{Client, Error};
@@ -83,19 +83,12 @@ impl Client {
     /// it within `retry_timeout_ms`. Returns UNKNOWN if no reply arrives in time or the node that
     /// waits for it fails: the request may have been processed, and is not retried.
     pub async fn request(&self, request: v1::RequestRequest) -> Result<v1::RequestResponse, Error> {
-        let bytes_max = self.options().message_bytes_max;
         let timeout_ms =
             if request.timeout_ms == 0 { TIMEOUT_MS_DEFAULT } else { request.timeout_ms };
         let timeout = Duration::from_millis(timeout_ms.into()) + TIMEOUT_GRACE;
         let queue = request.queue.clone();
-        let send = |channel, request| async move {
-            RequestsClient::new(channel)
-                .max_decoding_message_size(bytes_max)
-                .max_encoding_message_size(bytes_max)
-                .request(request)
-                .await
-        };
-        self.call_near_within(&queue, timeout, RetryPolicy::IfNoEffect, request, send).await
+        let call = self.call(RetryPolicy::IfNoEffect).near(&queue).timeout(timeout);
+        call.unary(methods::request, request).await
     }
 
     /// Sends a reply to the address taken from a request's headers.
@@ -104,15 +97,7 @@ impl Client {
     /// Returns NOT_FOUND if the requester is no longer waiting, and INVALID if the address is
     /// malformed. Returns UNKNOWN if the reply may not have been delivered; retrying is safe.
     pub async fn reply(&self, reply: v1::ReplyRequest) -> Result<v1::ReplyResponse, Error> {
-        let bytes_max = self.options().message_bytes_max;
-        self.call(RetryPolicy::IfNoEffect, reply, |channel, request| async move {
-            RequestsClient::new(channel)
-                .max_decoding_message_size(bytes_max)
-                .max_encoding_message_size(bytes_max)
-                .reply(request)
-                .await
-        })
-        .await
+        self.call(RetryPolicy::IfNoEffect).unary(methods::reply, reply).await
     }
 
     /// Replies to a received message.

@@ -241,11 +241,8 @@ async fn resend(
     first: Error,
 ) -> Result<Vec<Sent>, Error> {
     let queue = request.queue.clone();
-    let sent = client.call_near(&queue, RetryPolicy::Always, request, |channel, request| {
-        let mut service = service(&client, channel);
-        async move { service.send(request).await }
-    });
-    match sent.await {
+    let call = client.call(RetryPolicy::Always).near(&queue);
+    match call.unary(v1::queue_client::methods::send, request).await {
         Ok(response) => Ok(response.results),
         Err(error) if first.surely_not_done() => Err(error),
         Err(error) => Err(error.after_unknown()),

@@ -23,7 +23,7 @@ impl Client {
             let mut service = TrackingClient::new(channel).max_decoding_message_size(bytes_max);
             service.find_message(request).await
         };
-        self.call(Always, request, send).await
+        self.call(Always).custom(request, send).await
     }
 
     /// Returns how many of a queue's messages were sent, processed and failed.
@@ -39,6 +39,6 @@ impl Client {
         let send = |channel: Channel, request| async move {
             TrackingClient::new(channel).describe_processing(request).await
         };
-        self.call(Always, request, send).await
+        self.call(Always).custom(request, send).await
     }
 }

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use kontiki_proto::v1::events_client::methods;
 use kontiki_proto::{codec, v1};
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tonic::Request;
 
 use super::append::AppendError;
 use super::service::Service;
@@ -79,12 +79,9 @@ async fn run(service: Service, mut jobs: mpsc::Receiver<Job>) {
 }
 
 async fn send(service: &Service, batch: Vec<Job>) {
-    let call = service.call(RetryPolicy::IfNoEffect, (), |mut events, request: Request<()>| {
-        let mut message = v1::AppendBatchRequest::default();
-        message.appends = batch.iter().map(|job| v1::AppendRequest::clone(&job.request)).collect();
-        async move { events.append_batch(request.map(|()| message)).await }
-    });
-    match call.await {
+    let mut request = v1::AppendBatchRequest::default();
+    request.appends = batch.iter().map(|job| v1::AppendRequest::clone(&job.request)).collect();
+    match service.call(RetryPolicy::IfNoEffect).unary(methods::append_batch, request).await {
         Ok(response) => {
             for (job, result) in batch.into_iter().zip(response.results) {
                 let _ = job.result_tx.send(match result.error {

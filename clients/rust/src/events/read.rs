@@ -1,6 +1,7 @@
 //! Selects events, and reads them in pages.
 
 use kontiki_proto::v1;
+use kontiki_proto::v1::events_client::methods;
 use v1::event_selection::Source;
 
 use super::service::Service;
@@ -137,11 +138,7 @@ impl Pages {
     /// Same as [`EventStore::read`](super::EventStore::read). The next call repeats the request.
     pub async fn next(&mut self) -> Result<Option<v1::ReadEventsResponse>, Error> {
         let Some(request) = &mut self.request else { return Ok(None) };
-        let call = self.service.call(
-            RetryPolicy::Always,
-            request.clone(),
-            |mut events, request| async move { events.read(request).await },
-        );
+        let call = self.service.call(RetryPolicy::Always).unary(methods::read, request.clone());
         let page = call.await?;
         request.start = page.next;
         if page.next.is_none() {

@@ -3,12 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_proto::v1::events_client::EventsClient;
-use tonic::{Request, Response, Status};
-
-use crate::client::RetryPolicy;
-use crate::security::Channel;
-use crate::{Client, Error};
+use crate::Client;
+use crate::client::{Caller, RetryPolicy};
 
 /// The store that an empty name stands for. It is created on first use.
 pub const DEFAULT_STORE: &str = "_events";
@@ -29,26 +25,11 @@ pub(super) struct Service {
 }
 
 impl Service {
-    /// Like [`Client::call_near`], with a gRPC client that has this client's message size limits.
-    pub(super) async fn call<Q, A, F, Fut>(
-        &self,
-        retry_policy: RetryPolicy,
-        request: Q,
-        send: F,
-    ) -> Result<A, Error>
-    where
-        Q: Clone,
-        F: Fn(EventsClient<Channel>, Request<Q>) -> Fut,
-        Fut: Future<Output = Result<Response<A>, Status>>,
-    {
+    /// Prepares a call that tries the store's leader first.
+    pub(super) fn call(&self, retry_policy: RetryPolicy) -> Caller<'_> {
         if self.client.cache().is_older(&self.store, LEADER_AGE_MAX) {
             self.client.refresh_soon(&self.store);
         }
-        let bytes_max = self.client.options().message_bytes_max;
-        let send = move |channel: Channel, request: Request<Q>| {
-            let events = EventsClient::new(channel).max_decoding_message_size(bytes_max);
-            send(events.max_encoding_message_size(bytes_max), request)
-        };
-        self.client.call_near(&self.store, retry_policy, request, send).await
+        self.client.call(retry_policy).near(&self.store)
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use kontiki_proto::v1;
+use kontiki_proto::v1::events_client::methods;
 
 use super::append::{Append, AppendError, Expected};
 use super::batcher::Batcher;
@@ -65,9 +66,7 @@ impl EventStore {
     pub async fn create(&self) -> Result<(), Error> {
         let mut request = v1::CreateStoreRequest::default();
         request.store = self.name().to_owned();
-        let call = self.service.call(Always, request, |mut events, request| async move {
-            events.create_store(request).await
-        });
+        let call = self.service.call(Always).unary(methods::create_store, request);
         call.await.map(|_| ())
     }
 
@@ -133,9 +132,7 @@ impl EventStore {
     pub async fn describe_stream(&self, stream: &str) -> Result<v1::StreamDescription, Error> {
         let mut request = v1::DescribeStreamRequest::default();
         (request.store, request.stream) = (self.name().to_owned(), stream.to_owned());
-        let call = self.service.call(Always, request, |mut events, request| async move {
-            events.describe_stream(request).await
-        });
+        let call = self.service.call(Always).unary(methods::describe_stream, request);
         Ok(call.await?.stream.unwrap_or_default())
     }
 
@@ -148,9 +145,7 @@ impl EventStore {
         (request.store, request.stream) = (self.name().to_owned(), stream.to_owned());
         (request.count_max, request.age_ms_max) = (limits.count_max, limits.age_ms_max);
         request.truncate_before = limits.truncate_before;
-        let call = self.service.call(Always, request, |mut events, request| async move {
-            events.alter_stream(request).await
-        });
+        let call = self.service.call(Always).unary(methods::alter_stream, request);
         call.await.map(|_| ())
     }
 
@@ -169,9 +164,7 @@ impl EventStore {
         let mut request = v1::DeleteStreamRequest::default();
         (request.store, request.tombstone) = (self.name().to_owned(), tombstone);
         request.condition = Some(expected.of(stream.to_owned()));
-        let call = self.service.call(IfNoEffect, request, |mut events, request| async move {
-            events.delete_stream(request).await
-        });
+        let call = self.service.call(IfNoEffect).unary(methods::delete_stream, request);
         Ok(call.await?.position)
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kontiki_proto::v1;
+use kontiki_proto::v1::events_client::EventsClient;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status, Streaming};
 use v1::SubscribeEventsResponse as Batch;
@@ -68,19 +69,22 @@ impl EventSubscription {
 
     /// Opens a stream and returns its first response, which fixes the cursor.
     async fn open(&mut self) -> Result<Batch, Error> {
-        let call = self.service.call(
-            RetryPolicy::Always,
+        let bytes_max = self.service.client.options().message_bytes_max;
+        let call = self.service.call(RetryPolicy::Always).custom(
             self.request.clone(),
-            |mut events, mut request: Request<v1::SubscribeEventsRequest>| async move {
+            |channel, mut request: Request<v1::SubscribeEventsRequest>| async move {
                 // The timeout applies to the first response, not to the stream.
                 request.metadata_mut().remove("grpc-timeout");
+                let mut events = EventsClient::new(channel)
+                    .max_decoding_message_size(bytes_max)
+                    .max_encoding_message_size(bytes_max);
                 let mut stream = events.subscribe(request).await?.into_inner();
                 let first = stream.message().await?;
                 let first = first.ok_or_else(|| Status::unavailable("event stream ended"))?;
                 Ok(Response::new((stream, first)))
             },
         );
-        let (stream, first) = Box::pin(call).await?;
+        let (stream, first) = call.await?;
         self.stream = Some(stream);
         self.advance(&first);
         Ok(first)

@@ -2,7 +2,7 @@
 
 use kontiki_proto::v1;
 use v1::describe_transaction_request::Subject;
-use v1::transactions_client::TransactionsClient;
+use v1::transactions_client::{TransactionsClient, methods};
 
 use crate::client::RetryPolicy;
 use crate::security::Channel;
@@ -37,9 +37,7 @@ impl Client {
             Decision::Commit => v1::TransactionDecision::Commit,
             Decision::Abort => v1::TransactionDecision::Abort,
         });
-        let send =
-            |channel, request| async move { self.transactions(channel).decide(request).await };
-        let response = self.call(RetryPolicy::Always, request, send).await?;
+        let response = self.call(RetryPolicy::Always).unary(methods::decide, request).await?;
         Ok(response.transaction.unwrap_or_default())
     }
 
@@ -121,10 +119,7 @@ impl Client {
     ) -> Result<v1::FetchStableOffsetsResponse, Error> {
         let mut request = v1::FetchStableOffsetsRequest::default();
         (request.group, request.partitions) = (group.to_owned(), partitions);
-        let send = |channel, request| async move {
-            self.transactions(channel).fetch_offsets(request).await
-        };
-        self.call(RetryPolicy::Always, request, send).await
+        self.call(RetryPolicy::Always).unary(methods::fetch_offsets, request).await
     }
 
     async fn describe_subject(
@@ -133,9 +128,7 @@ impl Client {
     ) -> Result<v1::DescribeTransactionResponse, Error> {
         let mut request = v1::DescribeTransactionRequest::default();
         request.subject = Some(subject);
-        let send =
-            |channel, request| async move { self.transactions(channel).describe(request).await };
-        self.call(RetryPolicy::Always, request, send).await
+        self.call(RetryPolicy::Always).unary(methods::describe, request).await
     }
 
     async fn list_all_transactions(
@@ -145,10 +138,9 @@ impl Client {
     ) -> Result<Vec<v1::TransactionDescription>, Error> {
         let mut request = v1::ListTransactionsRequest::default();
         (request.prefix, request.only_prepared) = (prefix.to_owned(), only_prepared);
-        let send = |channel, request| async move { self.transactions(channel).list(request).await };
         let mut all = Vec::new();
         loop {
-            let page = self.call(RetryPolicy::Always, request.clone(), send).await?;
+            let page = self.call(RetryPolicy::Always).unary(methods::list, request.clone()).await?;
             let last = page.transactions.last().filter(|_| page.more);
             let after = last.map(|last| last.transaction_id.clone());
             all.extend(page.transactions);

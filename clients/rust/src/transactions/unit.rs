@@ -194,8 +194,8 @@ impl Unit {
             let response = client.transactions(channel).commit(request).await;
             response.map_err(|status| unknown_if_unread(status, client.options().message_bytes_max))
         };
-        let call = client.call_within(self.route(), self.attempt_timeout(), policy, request, send);
-        Ok(Outcome::new(call.await?, &slots))
+        let call = client.call(policy).near_cached(self.route()).timeout(self.attempt_timeout());
+        Ok(Outcome::new(call.custom(request, send).await?, &slots))
     }
 
     /// Validates and stores the unit without making it visible: the first phase of a two-phase
@@ -220,8 +220,8 @@ impl Unit {
             let response = client.transactions(channel).prepare(request).await;
             response.map_err(|status| unknown_if_unread(status, client.options().message_bytes_max))
         };
-        let call = client.call_within(self.route(), self.attempt_timeout(), policy, request, send);
-        let response = call.await?;
+        let call = client.call(policy).near_cached(self.route()).timeout(self.attempt_timeout());
+        let response = call.custom(request, send).await?;
         Ok(Prepared { id: response.transaction_id, duplicate: response.duplicate })
     }
 
