@@ -3,7 +3,8 @@
 //! Each gRPC service lists its methods in a `calls!` table. A handler is a function with the name
 //! of its method. It receives the [`Service`], which holds the authenticated client's session.
 
-use std::pin::pin;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use kontiki_broker::Error;
@@ -12,13 +13,31 @@ use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status};
 
 use crate::Service;
-use crate::deadline::Deadline;
+use crate::deadline::{Deadline, Timer};
 
 /// The responses of a streaming method.
 pub(crate) type Responses<T> = ReceiverStream<Result<T, Status>>;
 
-/// The future of a call. It is boxed, so that tonic's generic code does not contain the handler.
-pub(crate) type ResponseFuture<'a, T> = BoxFuture<'a, Result<Response<T>, Status>>;
+/// The future of a call. It is compiled for each response type, so it does as little as possible.
+pub(crate) struct ResponseFuture<'a, T> {
+    service: &'a Service,
+    handler: BoxFuture<'a, Result<T, Error>>,
+    timer: Timer,
+}
+
+impl<T> Future for ResponseFuture<'_, T> {
+    type Output = Result<Response<T>, Status>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let Self { service, handler, timer } = self.get_mut();
+        let error = match handler.as_mut().poll(context) {
+            Poll::Ready(Ok(response)) => return Poll::Ready(Ok(Response::new(response))),
+            Poll::Ready(Err(error)) => error,
+            Poll::Pending => std::task::ready!(timer.poll_expired(context)),
+        };
+        Poll::Ready(Err(service.status(error)))
+    }
+}
 
 /// The parts of a request other than its message.
 pub(crate) struct Call {
@@ -28,48 +47,34 @@ pub(crate) struct Call {
 }
 
 /// Runs a handler until the deadline. After that, the call fails with an unknown outcome.
-pub(crate) fn timed<'a, R: Send + 'a, T: Send + 'a, F>(
+pub(crate) fn timed<'a, R, T, F>(
     service: &'a Service,
     method: &'static str,
     request: Request<R>,
-    handler: impl FnOnce(&'a Service, R) -> F + Send + 'a,
+    handler: impl FnOnce(&'a Service, R) -> F,
 ) -> ResponseFuture<'a, T>
 where
     F: Future<Output = Result<T, Error>> + Send + 'a,
 {
-    Box::pin(async move {
-        let deadline = Deadline::from_metadata(request.metadata());
-        // Pinned here, so that `within` holds a pointer instead of copies of a large future.
-        let outcome = pin!(handler(service, request.into_inner()));
-        let outcome = deadline.within(method, outcome).await;
-        respond(service, outcome)
-    })
+    let timer = Deadline::from_metadata(request.metadata()).timer(method);
+    ResponseFuture { service, handler: Box::pin(handler(service, request.into_inner())), timer }
 }
 
 /// Runs a handler to its end. This is for handlers that need the call's metadata, or that apply the
 /// deadline themselves, for example to return partial results.
-pub(crate) fn manual<'a, R: Send + 'a, T: Send + 'a, F>(
+pub(crate) fn manual<'a, R, T, F>(
     service: &'a Service,
     _method: &'static str,
     request: Request<R>,
-    handler: impl FnOnce(&'a Service, R, Call) -> F + Send + 'a,
+    handler: impl FnOnce(&'a Service, R, Call) -> F,
 ) -> ResponseFuture<'a, T>
 where
     F: Future<Output = Result<T, Error>> + Send + 'a,
 {
-    Box::pin(async move {
-        let (metadata, extensions, message) = request.into_parts();
-        let call = Call { deadline: Deadline::from_metadata(&metadata), metadata, extensions };
-        let outcome = handler(service, message, call).await;
-        respond(service, outcome)
-    })
-}
-
-fn respond<T>(service: &Service, outcome: Result<T, Error>) -> Result<Response<T>, Status> {
-    match outcome {
-        Ok(response) => Ok(Response::new(response)),
-        Err(error) => Err(service.status(error)),
-    }
+    let (metadata, extensions, message) = request.into_parts();
+    let call = Call { deadline: Deadline::from_metadata(&metadata), metadata, extensions };
+    let handler = Box::pin(handler(service, message, call));
+    ResponseFuture { service, handler, timer: Timer::default() }
 }
 
 /// Implements a generated service trait. A unary method names its wrapper ([`timed`] or

@@ -3,10 +3,13 @@
 //! The node responds slightly before the deadline, so that the client receives the outcome of its
 //! request instead of timing out locally.
 
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use kontiki_broker::Error;
-use tokio::time::Instant;
+use tokio::task::coop::unconstrained;
+use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::metadata::MetadataMap;
 
 /// The node responds this much before a call's deadline at most, so that the response arrives in
@@ -47,6 +50,24 @@ impl Deadline {
     ) -> Result<T, Error> {
         let Some(deadline) = self.0 else { return outcome.await };
         tokio::time::timeout_at(deadline, outcome).await.map_err(|_| timed_out(method))?
+    }
+
+    /// Returns a timer that expires at the deadline.
+    pub(super) fn timer(self, method: &'static str) -> Timer {
+        Timer(self.0.map(|deadline| (Box::pin(sleep_until(deadline)), method)))
+    }
+}
+
+/// The non-generic form of [`Deadline::within`]. The default never expires.
+#[derive(Default)]
+pub(super) struct Timer(Option<(Pin<Box<Sleep>>, &'static str)>);
+
+impl Timer {
+    /// Returns an "outcome unknown" error once the deadline has passed.
+    pub(super) fn poll_expired(&mut self, context: &mut Context<'_>) -> Poll<Error> {
+        let Some((sleep, method)) = &mut self.0 else { return Poll::Pending };
+        // A handler that always uses up the task's budget must time out too.
+        pin!(unconstrained(sleep)).poll(context).map(|()| timed_out(method))
     }
 }
 

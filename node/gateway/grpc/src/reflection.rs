@@ -11,11 +11,13 @@ use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use tonic::server::NamedService as _;
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_reflection::pb::{v1, v1alpha};
 
 use crate::authentication::{AuthenticatedService, CallAuthenticator};
+use crate::routes::add_named;
 
 const PUBLIC_PACKAGE: &str = "kontiki.v1";
 const DESCRIPTORS_ARE_VALID: &str = "the descriptors are generated with the code";
@@ -24,9 +26,8 @@ const DESCRIPTORS_ARE_VALID: &str = "the descriptors are generated with the code
 pub(super) fn add(routes: Routes, authenticator: &Arc<CallAuthenticator>) -> Routes {
     let (v1, alpha) = services();
     let v1 = AuthenticatedService::new(authenticator, move |_| v1.clone());
-    routes
-        .add_service(AuthenticatedService::new(authenticator, move |_| alpha.clone()))
-        .add_service(v1)
+    let alpha = AuthenticatedService::new(authenticator, move |_| alpha.clone());
+    [(V1Alpha::NAME, alpha), (V1::NAME, v1)].into_iter().fold(routes, add_named)
 }
 
 type V1 = v1::server_reflection_server::ServerReflectionServer<Reflection>;
