@@ -4,29 +4,25 @@ from __future__ import annotations
 
 import json
 import math
-import os
-import random
 import shutil
-import socket
 import subprocess
 import time
 import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from threading import Event, Thread
 from typing import Any
 
 import pytest
 import yaml
+from harness import KONTIKI, DevCluster, Program, reserve_ports, wait_until
 from test_queue_scaling import TRIGGER
 
 ROOT = Path(__file__).parents[2]
 RULES = ROOT / "deploy/prometheus/rules/kontiki.yml"
 DASHBOARDS = ROOT / "deploy/grafana/dashboards"
-KONTIKI = os.environ.get("KONTIKI_BIN", "kontiki")
 # What Grafana puts in for its variables.
 VARIABLES = {
     "$job": ".+",
@@ -40,31 +36,6 @@ PATIENCE_S = 180
 pytestmark = pytest.mark.skipif(
     not shutil.which("prometheus"), reason="prometheus is not installed"
 )
-
-
-def free_port(following: tuple[int, ...] = ()) -> int:
-    """A port with others that are so much higher."""
-    while True:
-        # Below the ephemeral range, where an outgoing connection could take it first.
-        port = random.randrange(11_000, 11_950)
-        try:
-            for more in (0, *following):
-                with socket.socket() as other:
-                    other.bind(("127.0.0.1", port + more))
-        except OSError:
-            continue
-        return port
-
-
-@contextmanager
-def running(*command: str | Path, log: Path) -> Iterator[None]:
-    with log.open("w") as output:
-        process = subprocess.Popen(list(map(str, command)), stdout=output, stderr=subprocess.STDOUT)
-    try:
-        yield
-    finally:
-        process.terminate()
-        process.wait()
 
 
 def use(bootstrap: str, backups: Path, done: Event) -> None:
@@ -91,9 +62,8 @@ def use(bootstrap: str, backups: Path, done: Event) -> None:
 def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """Its address."""
     folder = tmp_path_factory.mktemp("monitored")
-    base = free_port(tuple(10 * node + port for node in range(3) for port in range(3)))
-    nodes = [f"127.0.0.1:{base + 10 * node}" for node in range(3)]
-    pages = [f"127.0.0.1:{base + 10 * node + 2}" for node in range(3)]
+    cluster = DevCluster(folder)
+    pages = cluster.addresses("http").split(",")
     targets = [{"targets": pages, "labels": {"namespace": "kontiki"}}]
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
@@ -101,24 +71,17 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         "scrape_configs": [{"job_name": "kontiki", "static_configs": targets}],
     }
     (folder / "prometheus.yml").write_text(yaml.safe_dump(config))
-    address = f"127.0.0.1:{free_port()}"
+    address = f"127.0.0.1:{reserve_ports()}"
     done = Event()
-    clients = Thread(target=use, args=(",".join(nodes), folder / "backups", done))
-    cluster = running(
-        KONTIKI,
-        "dev",
-        f"--base-port={base}",
-        f"--data-dir={folder / 'data'}",
-        log=folder / "cluster.log",
-    )
-    server = running(
+    clients = Thread(target=use, args=(cluster.addresses("client"), folder / "backups", done))
+    server = Program(
+        folder / "prometheus.log",
         "prometheus",
         f"--config.file={folder / 'prometheus.yml'}",
         f"--storage.tsdb.path={folder / 'series'}",
         f"--web.listen-address={address}",
-        log=folder / "prometheus.log",
     )
-    with cluster, server:
+    with server, cluster:
         clients.start()
         try:
             yield f"http://{address}"
@@ -164,7 +127,5 @@ def test_every_panel_shows_something(prometheus: str) -> None:
 
 
 def test_the_scaling_example_finds_its_queue(prometheus: str) -> None:
-    until = time.monotonic() + PATIENCE_S
-    while not (found := ask(prometheus, TRIGGER["query"])) and time.monotonic() < until:
-        time.sleep(0.5)
+    found = wait_until(lambda: ask(prometheus, TRIGGER["query"]), "the queue", PATIENCE_S, 0.5)
     assert len(found) == 1

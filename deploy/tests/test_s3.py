@@ -11,16 +11,16 @@ import random
 import shutil
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
-from test_dashboards import KONTIKI, free_port, running
+from harness import KONTIKI, DevCluster, Program, reserve_ports
 
 KEY_ID, SECRET, REGION = "test-key", "test-secret-4f1c", "us-east-1"
-# How long a server has to start.
+# How long a server has to respond.
 PATIENCE_S = 120
 LOCK = (
     b"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>"
@@ -60,13 +60,6 @@ def put(store: str, path: str, body: bytes = b"", more: dict[str, str] | None = 
         connection.close()
 
 
-def wait(is_ready: Callable[[], bool], log: Path) -> None:
-    until = time.monotonic() + PATIENCE_S
-    while not is_ready():
-        assert time.monotonic() < until, log.read_text()
-        time.sleep(0.1)
-
-
 @pytest.fixture(scope="module")
 def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The address of a server with the buckets `plain` and `locked`."""
@@ -74,7 +67,7 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     credentials = [{"accessKey": KEY_ID, "secretKey": SECRET}]
     user = {"name": "test", "credentials": credentials, "actions": ["Admin"]}
     (folder / "users.json").write_text(json.dumps({"identities": [user]}))
-    base = free_port(tuple(range(1, 8)))
+    base = reserve_ports()
     parts = ["s3", "master", "volume", "filer"]
     ports = [f"{part}.port{kind}" for part in parts for kind in ["", ".grpc"]]
     address, log = f"127.0.0.1:{base}", folder / "server.log"
@@ -87,10 +80,9 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         *["-master.peers=none", "-master.volumeSizeLimitMB=64"],
         *["-volume.max=32", "-volume.minFreeSpace=0"],
     ]
-    with log.open("w") as output:
-        server = subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT)
+    server = Program(log, *command)
     try:
-        wait(lambda: put(address, "/plain") == 200, log)
+        server.until("a bucket", lambda: put(address, "/plain") == 200)
         lock = {"x-amz-bucket-object-lock-enabled": "true"}
         assert put(address, "/locked", more=lock) == 200
         assert put(address, "/locked?object-lock=", LOCK) == 200
@@ -98,7 +90,6 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     finally:
         # A graceful stop takes 20 seconds. No option moves these sockets.
         server.kill()
-        server.wait()
         for number, part in enumerate(parts):
             name = f"seaweedfs-{part}-grpc-{base + 2 * number + 1}.sock"
             Path("/tmp", name).unlink(missing_ok=True)
@@ -107,12 +98,9 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 @contextmanager
 def cluster(folder: Path, store: str) -> Iterator[dict[str, str]]:
     """Runs one node, and returns the whole environment for commands."""
-    base, log = free_port(tuple(range(1, 9))), folder.with_suffix(".log")
-    options = ["--nodes=1", f"--base-port={base}", f"--data-dir={folder}"]
-    with running(KONTIKI, "dev", *options, log=log):
-        wait(lambda: "ready after" in log.read_text(), log)
+    with DevCluster(folder, nodes=1) as node:
         yield {
-            "KONTIKI_BOOTSTRAP": f"127.0.0.1:{base}",
+            "KONTIKI_BOOTSTRAP": node.address("client"),
             "AWS_ENDPOINT_URL": f"http://{store}",
             "AWS_ACCESS_KEY_ID": KEY_ID,
             "AWS_SECRET_ACCESS_KEY": SECRET,
@@ -122,7 +110,7 @@ def cluster(folder: Path, store: str) -> Iterator[dict[str, str]]:
 
 def kontiki(variables: dict[str, str], words: str, given: str = "", status: int = 0) -> str:
     """Returns the output, or the error if a failure is expected."""
-    command = [shutil.which(KONTIKI) or KONTIKI, *words.split()]
+    command = [KONTIKI, *words.split()]
     done = subprocess.run(command, env=variables, input=given, capture_output=True, text=True)
     assert done.returncode == status, done.stderr
     assert SECRET not in done.stdout + done.stderr
@@ -176,7 +164,7 @@ def test_a_data_directory_is_recovered_into_a_locked_bucket(tmp_path: Path, stor
     with cluster(tmp_path / "old", store) as variables:
         kontiki(variables, "topic create letters --partitions=1")
         kontiki(variables, "produce letters", "one\ntwo\n")
-    recover = f"recover {tmp_path}/old/node-1 --to={target} --work-dir={tmp_path}"
+    recover = f"recover {tmp_path}/old/data/node-1 --to={target} --work-dir={tmp_path}"
     report = json.loads(kontiki(variables, f"--output=json {recover}"))
     assert report["complete"], report
     with cluster(tmp_path / "new", store) as variables:

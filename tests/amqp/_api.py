@@ -6,9 +6,11 @@ import json
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pika
+from harness import wait_until
 
 AMQP = sys.argv[1].split(",")
 MANAGEMENT = sys.argv[2].split(",")
@@ -35,12 +37,7 @@ def connect(host: str, node: int = -1) -> Any:
     return pika.BlockingConnection(pika.URLParameters(url))
 
 
-def eventually(look: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + 40
-    while not (found := look()):
-        assert time.monotonic() < deadline, "it didn't happen"
-        time.sleep(0.05)
-    return found
+eventually = partial(wait_until, timeout_s=40)
 
 
 def run(*tests: Callable[[str], None]) -> None:

@@ -3,19 +3,8 @@
 import functools
 from pathlib import Path
 
-from _harness import (
-    CACHE,
-    HERE,
-    INSTALL_TIMEOUT_S,
-    PASSWORD,
-    ROOT,
-    TIMEOUT_S,
-    Cluster,
-    Word,
-    equal,
-    run,
-    tool,
-)
+from _programs import CACHE, HERE, INSTALL_TIMEOUT_S, PASSWORD, ROOT, Cluster, equal, run, tool
+from harness import TIMEOUT_S, Word
 
 TESTS = HERE / "go"
 EXAMPLE = ROOT / "examples/go"

@@ -7,21 +7,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-from _harness import (
-    HERE,
-    HOST,
-    PASSWORD,
-    ROOT,
-    TIMEOUT_S,
-    Cluster,
-    Program,
-    Word,
-    background,
-    equal,
-    run,
-    script,
-    tool,
-)
+from _programs import HERE, PASSWORD, ROOT, Cluster, equal, run, script, tool
+from harness import HOST, TIMEOUT_S, Program, Word
 
 SOURCES = HERE / "java"
 EXAMPLE = ROOT / "examples/java/Purchases.java"
@@ -105,7 +92,7 @@ def serve(application: Program, request: str, action: Callable[[], None]) -> Non
 def check_streams_kill(folder: Path) -> None:
     with Cluster(folder) as cluster:
         command = program(folder, "StreamsTotals", cluster.addresses("kafka"), "kill")
-        with background(folder / "streams.log", *command) as streams:
+        with Program(folder / "streams.log", *command) as streams:
 
             def kill() -> None:
                 [line] = [x for x in streams.lines() if x.startswith("request kill")]
@@ -119,7 +106,7 @@ def check_streams_restore(folder: Path) -> None:
     with Cluster(folder) as cluster:
         servers = cluster.addresses("kafka")
         command = program(folder, "StreamsTotals", servers, "restore")
-        with background(folder / "streams.log", *command) as streams:
+        with Program(folder / "streams.log", *command) as streams:
             serve(streams, "backup", cluster.back_up)
             serve(streams, "restore", cluster.restore)
             streams.finish()
@@ -156,7 +143,7 @@ def connect_worker(cluster: Cluster) -> Iterator[Program]:
     main = "org.apache.kafka.connect.cli.ConnectDistributed"
     jars = script("jars", CONNECT, LOGGER)
     command = java(f"{cluster.folder}/classes:{jars}", main, file)
-    with background(cluster.folder / "connect.log", *command) as worker:
+    with Program(cluster.folder / "connect.log", *command) as worker:
         worker.until("its start", lambda: rest(cluster, "GET", "/health"))
         yield worker
 

@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from _harness import HERE, HOST, Cluster, Word, equal, run, tool
+from _programs import HERE, Cluster, equal, run, tool
+from harness import HOST, Word
 
 PROGRAM = HERE / "php/jobs.php"
 

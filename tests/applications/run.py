@@ -15,7 +15,8 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-from _harness import CACHE, HERE, run
+from _programs import HERE
+from harness import log_tails
 
 Check = Callable[[Path], None]
 
@@ -30,14 +31,6 @@ def discover(prefix: str) -> dict[str, Check]:
     return checks
 
 
-def lint_harness(_: Path) -> None:
-    tools = CACHE / "python/dev/bin"
-    run(tools / "ruff", "format", "--no-cache", "--check", HERE)
-    run(tools / "ruff", "check", "--no-cache", "--select=E,F,I,B,UP", HERE)
-    cache = f"--cache-dir={CACHE}/applications/mypy"
-    run(tools / "mypy", "--strict", cache, *HERE.glob("*.py"))
-
-
 def passes(name: str, check: Check) -> bool:
     started = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="kontiki-applications.") as folder:
@@ -45,12 +38,7 @@ def passes(name: str, check: Check) -> bool:
             check(Path(folder))
         except Exception as error:
             print(f"FAILED {name}: {(str(error) or repr(error)).splitlines()[0]}")
-            lines = traceback.format_exc().splitlines()
-            for log in sorted(Path(folder).rglob("*.log")):
-                # RocksDB's write-ahead logs have the same extension.
-                if not log.stem.isdigit():
-                    tail = log.read_text(errors="replace").splitlines()[-10:]
-                    lines += [f"{log.name}: {line}" for line in tail]
+            lines = traceback.format_exc().splitlines() + log_tails(Path(folder), 10)
             print("\n".join(f"       {line[:300]}" for line in lines), flush=True)
             return False
     print(f"ok     {name} ({time.monotonic() - started:.0f} s)", flush=True)
@@ -63,7 +51,7 @@ def main(names: list[str]) -> int:
         print("\n".join(checks))
         return 0
     if names == ["lint"]:
-        checks = {"harness": lint_harness, **discover("lint_")}
+        checks = discover("lint_")
     elif names:
         for name in names:
             if not any(known.startswith(name) for known in checks):

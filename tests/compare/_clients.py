@@ -12,18 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from _clusters import Cluster
-from _processes import (
-    CACHE,
-    HERE,
-    KAFKA_TOOLS,
-    PERF_TEST,
-    Failure,
-    Word,
-    cpu_seconds,
-    java,
-    resident_mib,
-    run,
-)
+from _processes import CACHE, HERE, KAFKA_TOOLS, PERF_TEST, cpu_seconds, java, resident_mib, run
+from harness import Failure, Word
 
 CLIENT = CACHE / "target/release/kontiki-compare"
 SAMPLE_TIMEOUT_S = 300

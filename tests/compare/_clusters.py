@@ -4,30 +4,25 @@ import os
 import secrets
 import shutil
 import signal
-import socket
-import subprocess
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
 from _processes import (
     KAFKA_VERSION,
-    Failure,
-    Word,
     cpu_seconds,
-    descendants,
     java,
     nats_server,
     run,
     script,
     send_signal,
 )
+from harness import HOST, DevCluster, Failure, Program, Word, is_free, listens, wait_until
 
-HOST = "127.0.0.1"
 NODES = range(3)
 # Each cluster has this many ports. Node n uses those from 10 n.
 PORTS = 30
-START_TIMEOUT_S = 180
 # Longer than any pause, so that the nodes do not consider each other failed afterwards.
 PAUSE_MAX_S = 7200
 IDLE_WINDOW_S, IDLE_CPU_SHARE, IDLE_WAIT_MAX_S = 0.1, 0.2, 3
@@ -44,7 +39,7 @@ class Cluster:
     def __init__(self, folder: Path, base_port: int) -> None:
         self.folder = folder
         self.base_port = base_port
-        self.children: list[subprocess.Popen[bytes]] = []
+        self.children: list[Program] = []
         self.node_pids: list[int] = []
 
     def port(self, node: int, offset: int) -> int:
@@ -65,12 +60,8 @@ class Cluster:
             self.send_signal(signal.SIGCONT)
             return
         for port in range(self.base_port, self.base_port + PORTS):
-            with socket.socket() as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                try:
-                    probe.bind((HOST, port))
-                except OSError:
-                    raise Failure(f"port {port} is in use: set --base-port") from None
+            if not is_free(port):
+                raise Failure(f"port {port} is in use: set --base-port")
         self.folder.mkdir()
         self.node_pids = self.launch()
 
@@ -83,16 +74,16 @@ class Cluster:
     def stop(self) -> None:
         self.send_signal(signal.SIGKILL)
         for child in self.children:
-            child.wait()
+            child.kill()
         self.children.clear()
         # The processes that a child has started end a little later.
-        while any(is_running(pid) for pid in self.node_pids):
-            time.sleep(0.01)
+        wait_until(lambda: not any(map(is_running, self.node_pids)), "the exit of the nodes")
         self.node_pids = []
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def send_signal(self, number: signal.Signals) -> None:
-        send_signal([it.pid for it in self.children if it.returncode is None], number)
+        processes = [it.process for it in self.children]
+        send_signal([it.pid for it in processes if it.returncode is None], number)
 
     def wait_until_idle(self) -> None:
         """Lets the background work of the previous workload end."""
@@ -105,36 +96,13 @@ class Cluster:
                 return
 
     def spawn(self, *command: Word, env: Mapping[str, str] | None = None) -> int:
-        with (self.folder / "output").open("a") as output:
-            child = subprocess.Popen(
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                cwd=self.folder,
-                env={**os.environ, **(env or {})},
-            )
-        self.children.append(child)
-        return child.pid
-
-    def output(self) -> str:
-        return (self.folder / "output").read_text(errors="replace")
-
-    def wait_until(self, is_ready: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while not is_ready():
-            has_exited = any(child.poll() is not None for child in self.children)
-            if has_exited or time.monotonic() > deadline:
-                raise Failure(f"the nodes did not start:\n{self.output()[-2000:]}")
-            time.sleep(0.05)
+        log = self.folder / f"server-{len(self.children)}.log"
+        self.children.append(Program(log, *command, env=env))
+        return self.children[-1].process.pid
 
     def wait_until_listening(self) -> None:
-        self.wait_until(lambda: all(listens(self.port(node, 0)) for node in NODES))
-
-
-def listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex((HOST, port)) == 0
+        for node, child in enumerate(self.children[-len(NODES) :]):
+            child.until("its port", partial(listens, self.port(node, 0)))
 
 
 def is_running(pid: int) -> bool:
@@ -153,10 +121,14 @@ class Kontiki(Cluster):
         self.binary = binary
 
     def launch(self) -> list[int]:
-        options = ["--data-dir", "data", "--base-port", str(self.base_port)]
-        parent = self.spawn(self.binary, "dev", "--nodes", "3", *options)
-        self.wait_until(lambda: "\nready" in self.output())
-        return descendants([parent])
+        dev = DevCluster(self.folder, base_port=self.base_port)
+        # The caller's variables can change the settings to measure.
+        dev.binary, dev.environment = str(self.binary), dict(os.environ)
+        try:
+            dev.start()
+        finally:
+            self.children += filter(None, [dev.program])
+        return list(dev.pids().values())
 
 
 class Nats(Cluster):
@@ -250,7 +222,7 @@ class RabbitMq(Cluster):
         (self.folder / "empty").touch()
         (self.folder / "plugins").write_text("[].\n")
         self.spawn(programs / "epmd", "-address", HOST, "-port", str(mapper))
-        self.wait_until(lambda: listens(mapper))
+        self.children[-1].until("its port", lambda: listens(mapper))
         shared = {
             # The installation has its own Erlang.
             "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",

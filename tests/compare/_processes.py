@@ -10,6 +10,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
+from harness import Failure, Word
+
 HERE = Path(__file__).resolve().parent
 CACHE = Path(os.environ["KONTIKI_CACHE"]) / "compare"
 NATS_VERSION = "2.15.3"
@@ -25,12 +27,6 @@ UNUSED_GROUPS = (
 )
 KAFKA_TOOLS = (f"org.apache.kafka:kafka-tools:{KAFKA_VERSION}", *UNUSED_GROUPS)
 PERF_TEST = (f"com.rabbitmq:perf-test:{PERF_TEST_VERSION}",)
-
-Word = str | Path
-
-
-class Failure(Exception):
-    """A server did not start, or a workload failed."""
 
 
 def progress(text: str) -> None:

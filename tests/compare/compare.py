@@ -13,16 +13,10 @@ from statistics import mean
 
 from _clients import JavaTools, Sample, event_rows, run_library
 from _clusters import PORTS, Cluster, Kafka, Kontiki, Nats, RabbitMq
-from _processes import (
-    Failure,
-    disk_bytes,
-    idle_polling,
-    nats_server,
-    progress,
-    steal_seconds,
-)
+from _processes import disk_bytes, idle_polling, nats_server, progress, steal_seconds
 from _report import number, report
 from _rows import EVENTS, ROWS, Row
+from harness import Failure
 
 PEERS = ["kafka", "kafka-fsync", "rabbitmq", "nats-sync", "nats"]
 # A cluster that is not kept is replaced above this size, because it frees space late.

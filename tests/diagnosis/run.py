@@ -3,7 +3,6 @@
 import http.client
 import json
 import re
-import subprocess
 import tempfile
 import threading
 import time
@@ -44,9 +43,7 @@ def key(kind: str, name: str, text: str) -> tuple[str, str]:
 
 def command_line(cluster: Cluster) -> Findings:
     """Returns the findings that name an address and a next step."""
-    bootstrap = f"--bootstrap={cluster.listeners[1]['client']}"
-    command = [cluster.binary, bootstrap, "diagnose", "--output=json"]
-    done = subprocess.run(command, env=cluster.environment, capture_output=True)
+    done = cluster.run("diagnose", "--output=json", node=1)
     found = json.loads(done.stdout)["findings"]
     assert "healthy" not in json.dumps(found), found
     assert done.returncode == 4 or not found, done
@@ -85,7 +82,7 @@ def await_agreement(cluster: Cluster, clients: list[Future[None]]) -> None:
 
 
 def transfer(cluster: Cluster, shard: int) -> None:
-    cluster.command(f"cluster transfer-leadership {shard} --to=3")
+    cluster.json(f"cluster transfer-leadership {shard} --to=3")
     require(cluster.leader(shard) == 3, "leader", f"node 3 does not lead shard {shard}")
 
 

@@ -83,7 +83,7 @@ def poller(cluster: Cluster, name: str, deletes: bool) -> Steps:
 
 
 def kafka(cluster: Cluster, topic: str) -> dict[str, Any]:
-    cluster.command(f"topic create {topic} --partitions=3")
+    cluster.json(f"topic create {topic} --partitions=3")
     return {"bootstrap.servers": cluster.addresses("kafka"), "log_level": 0}
 
 

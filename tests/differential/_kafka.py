@@ -9,6 +9,7 @@ from _kafka_intended import INTENDED, NOT_SENT
 from _kafka_run import SCENARIOS, Diverged, Failed, Pair, Run, until
 from _kafka_wire import Connection, api_name
 from _servers import kafka, kontiki
+from harness import Failure
 
 # With fewer seeds, some versions may not be drawn.
 SEEDS_FOR_ALL_VERSIONS = 100
@@ -56,7 +57,7 @@ def play(run, function):
         function(run)
     except Diverged:
         pass
-    except Failed as failure:
+    except (Failed, Failure) as failure:
         return [*failure.args, "all requests:", *run.history]
     finally:
         for it in run.client("cleanup") if run.topics else []:

@@ -1,14 +1,15 @@
 """Sends each request to Kafka and to Kontiki, and compares the responses."""
 
 import random
-import time
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
 
 from _kafka_conditions import ABSENT
 from _kafka_intended import INTENDED, ISSUED
 from _kafka_wire import NO_ID, Connection, codec
+from harness import wait_until
 
 # The fields that identify an item of a list. Kafka's lists have no defined order.
 KEYS = """Name Topic TopicName GroupId TransactionalId User ResourceName ResourceType
@@ -88,13 +89,7 @@ class Diverged(Exception):
     """After an intended difference, the servers no longer have the same state."""
 
 
-def until(condition, what):
-    deadline = time.monotonic() + 60
-    while not (result := condition()):
-        if time.monotonic() > deadline:
-            raise Failed(f"timed out while waiting for {what}")
-        time.sleep(0.002)
-    return result
+until = partial(wait_until, timeout_s=60, pause_s=0.002)
 
 
 class Run:

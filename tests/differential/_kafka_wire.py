@@ -12,7 +12,7 @@ import zipfile
 from functools import cache
 from io import BytesIO
 
-from _servers import HOST
+from harness import HOST
 from kafka.record.default_records import DefaultRecordBatch, DefaultRecordBatchBuilder
 from kafka.record.util import calc_crc32c
 

@@ -11,7 +11,7 @@ import time
 from contextlib import suppress
 
 import pika
-from _servers import HOST
+from harness import HOST
 
 # The versions that behave like 4.1, which Kontiki announces. 4.0 changed `x-death` and
 # the delivery limit, and 4.3 changes the delivery limit again.

@@ -10,7 +10,7 @@ from collections import Counter
 
 import pika
 from _operations import DEAD_LETTER_QUEUES, EXCHANGES, QUEUES, operations
-from _servers import HOST
+from harness import HOST
 
 OPERATIONS_PER_SEED = 60
 TIMEOUT_S = 10

@@ -1,17 +1,14 @@
 """Starts the servers on loopback ports, with data in a temporary folder."""
 
 import os
-import random
-import socket
 import subprocess
-import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-HOST = "127.0.0.1"
-START_TIMEOUT_S = 120
+from harness import HOST, DevCluster, Program, listens, reserve_ports
+
 # Erlang's distribution stays on loopback, and starts no port mapper that outlives it.
 ERLANG_FLAGS = "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false +sbwt none"
 # Beyond what one node needs, these settings only remove delays and enable APIs.
@@ -54,50 +51,17 @@ class Server(NamedTuple):
     kafka: int = 0
 
 
-def free_ports(count):
-    """Returns the first of `count` consecutive free ports below the ephemeral range."""
-    for first in random.SystemRandom().sample(range(12_000, 20_000), 100):
-        try:
-            with ExitStack() as stack:
-                for port in range(first, first + count):
-                    stack.enter_context(socket.socket()).bind((HOST, port))
-        except OSError:
-            continue
-        return first
-    raise SystemExit(f"found no {count} consecutive free ports")
-
-
-def listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex((HOST, port)) == 0
-
-
 @contextmanager
 def process(command, log: Path, is_ready, environment=None):
-    with log.open("w") as output:
-        child = subprocess.Popen(
-            command,
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            env={**os.environ, **(environment or {})},
-        )
-    try:
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while not is_ready():
-            if child.poll() is not None or time.monotonic() > deadline:
-                raise SystemExit(f"{command[0]} did not start:\n{log.read_text()}")
-            time.sleep(0.1)
+    with Program(log, *command, env=environment) as program:
+        program.until("its start", is_ready)
         yield
-    finally:
-        child.terminate()
-        child.wait()
 
 
 @contextmanager
 def rabbitmq(folder: Path, plugins=()) -> Iterator[Server]:
     """Starts one node of the `rabbitmq-server` in the directory $RABBITMQ_BIN."""
-    first = free_ports(4)
+    first = reserve_ports()
     amqp, management, distribution, mapper = range(first, first + 4)
     programs = Path(os.environ["RABBITMQ_BIN"]).absolute()
     # A conda environment has its own Erlang in the same directory.
@@ -143,7 +107,7 @@ def rabbitmq(folder: Path, plugins=()) -> Iterator[Server]:
 @contextmanager
 def kafka(folder: Path) -> Iterator[tuple[int, int]]:
     """Starts one KRaft node from $KAFKA_CLASS_PATH. Yields its plain and SASL ports."""
-    plain = free_ports(3)
+    plain = reserve_ports()
     settings = folder / "server.properties"
     ports = {"plain": plain, "sasl": plain + 1, "controller": plain + 2}
     settings.write_text(KAFKA_SETTINGS.format(host=HOST, folder=folder, **ports))
@@ -169,16 +133,5 @@ def kafka(folder: Path) -> Iterator[tuple[int, int]]:
 @contextmanager
 def kontiki(folder: Path, nodes=3, arguments=()) -> Iterator[Server]:
     """Starts nodes of the program $KONTIKI_BIN, and yields the first."""
-    log = folder / "kontiki.log"
-    command = [os.environ["KONTIKI_BIN"], "dev", "--nodes", str(nodes), *arguments]
-    command += ["--data-dir", str(folder / "data"), "--base-port", str(free_ports(30))]
-
-    def lines():
-        return [line.split() for line in log.read_text().splitlines() if line.strip()]
-
-    def port(name):
-        addresses = next(line[1] for line in lines() if line[0] == name)
-        return int(addresses.split(",")[0].rsplit(":", 1)[1])
-
-    with process(command, log, lambda: any("ready" in line[0] for line in lines())):
-        yield Server(port("amqp"), port("management"), port("kafka"))
+    with DevCluster(folder, *arguments, nodes=nodes) as cluster:
+        yield Server(*map(cluster.port, Server._fields))

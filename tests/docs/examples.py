@@ -187,14 +187,14 @@ def main() -> int:
         signal.signal(number, lambda received, _: sys.exit(128 + received))
     results = []
     with tempfile.TemporaryDirectory(prefix="kontiki-docs.") as folder:
-        cluster = Cluster(Path(os.environ["KONTIKI_BIN"]).resolve(), Path(folder))
+        cluster = Cluster(Path(folder))
         try:
             for page in selected:
                 cluster.ensure_running()
                 workspace = Workspace(cluster, Path(tempfile.mkdtemp(dir=folder)))
                 results.append(run_page(page, workspace, arguments.verbose))
         finally:
-            cluster.stop()
+            cluster.close()
     return pages.summarize(results)
 
 

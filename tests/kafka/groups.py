@@ -10,10 +10,11 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+
+from harness import wait_until
 
 SERVERS = sys.argv[1]
 PARTITIONS = 6
@@ -85,13 +86,6 @@ class Member:
                 read.append(int(number))
 
 
-def until(what: str, is_so: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 90
-    while not is_so():
-        assert time.monotonic() < deadline, f"never: {what}"
-        time.sleep(0.2)
-
-
 def check(name: str, command: list[str], successor: list[str] | None = None) -> None:
     """With a `successor`, members are also replaced by that program, and back."""
     from confluent_kafka import ConsumerGroupTopicPartitions, Producer
@@ -111,11 +105,15 @@ def check(name: str, command: list[str], successor: list[str] | None = None) -> 
         for number in range(first, end):
             producer.produce(name, b"%d" % number, partition=number % PARTITIONS)
         assert producer.flush(30) == 0
-        until(f"{name} reads {end}", lambda: len(read) >= end and committed() == end)
+        wait_until(
+            lambda: len(read) >= end and committed() == end, f"{name} reads {end}", pause_s=0.2
+        )
 
     members = [Member(command, read) for _ in range(3)]
     try:
-        until(f"{name} shares", lambda: all(one.partitions == 2 for one in members))
+        wait_until(
+            lambda: all(one.partitions == 2 for one in members), f"{name} shares", pause_s=0.2
+        )
         pass_through(0, RECORDS)
         total = RECORDS
         for replacement in [successor, command] if successor else []:
@@ -123,9 +121,10 @@ def check(name: str, command: list[str], successor: list[str] | None = None) -> 
                 member.process.terminate()
                 member.process.wait(60)
                 members[index] = Member(replacement, read)
-                until(
-                    f"{name} shares",
+                wait_until(
                     lambda: all(one.partitions == 2 for one in members),
+                    f"{name} shares",
+                    pause_s=0.2,
                 )
                 pass_through(total, total + RECORDS)
                 total += RECORDS

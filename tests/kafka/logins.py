@@ -1,8 +1,6 @@
 """TLS, SASL and rights with each client, on a node of its own."""
 
 import asyncio
-import os
-import socket
 import ssl
 import subprocess
 import tempfile
@@ -13,41 +11,19 @@ from typing import Any
 import aiokafka
 import confluent_kafka
 import kafka
+from harness import DevCluster
 
-KONTIKI = os.environ["KONTIKI_BIN"]
 PASSWORD = "correct horse"
 MECHANISMS = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
 
 
-def start(stack: ExitStack) -> int:
-    """Returns the port for gRPC; that for Kafka is 3 more."""
-    (folder / "password").write_text(PASSWORD)
-    (folder / "admin").write_text(f"admin:{PASSWORD}")
-    for _ in range(20):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port: int = free.getsockname()[1]
-        command = [KONTIKI, "dev", "--nodes=1", "--tls", f"--base-port={port}"]
-        # Unless it is asked for, a port that is taken leaves the node without Kafka.
-        command += [f"--kafka-port={port + 3}"]
-        command += [f"--data-dir={folder}/{port}", "--set=access.enabled=true"]
-        command += [f"--set=access.administrator_file={folder}/admin"]
-        node = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
-        stack.callback(node.terminate)
-        assert node.stdout
-        if any(line.startswith(b"ready") for line in node.stdout):
-            return port
-    raise AssertionError("the node doesn't start")
-
-
 def administer(words: str) -> None:
-    command = [KONTIKI, f"--bootstrap=127.0.0.1:{port}", f"--tls-ca={authority}"]
-    command += ["--user=admin", f"--password-file={folder}/password", *words.split()]
-    subprocess.run(command, check=True, timeout=60)
+    node.command(*words.split())
 
 
 def options(mechanism: str) -> dict[str, Any]:
     return {
-        "bootstrap_servers": f"127.0.0.1:{port + 3}",
+        "bootstrap_servers": node.address("kafka"),
         "security_protocol": "SASL_SSL",
         "ssl_context": ssl.create_default_context(cafile=authority),
         "sasl_mechanism": mechanism,
@@ -58,7 +34,7 @@ def options(mechanism: str) -> dict[str, Any]:
 
 def properties(mechanism: str, password: str = PASSWORD) -> dict[str, Any]:
     return {
-        "bootstrap.servers": f"127.0.0.1:{port + 3}",
+        "bootstrap.servers": node.address("kafka"),
         "security.protocol": "SASL_SSL",
         "ssl.ca.location": authority,
         "sasl.mechanism": mechanism,
@@ -93,8 +69,10 @@ def read(mechanism: str, group: str, count: int) -> list[str | bytes | None]:
 
 with ExitStack() as stack:
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-    port = start(stack)
-    authority = f"{folder}/{port}/tls/authority.crt"
+    node = DevCluster(folder, "--tls", nodes=1, administrator=f"admin:{PASSWORD}")
+    stack.enter_context(node)
+    authority = str(node.authority)
+    (folder / "password").write_text(PASSWORD)
     administer("topic create hers")
     administer("topic create others")
     administer("rule allow ann read,write topic hers")

@@ -4,10 +4,7 @@ The count must stay exact while its worker and a node are killed with SIGKILL.
 """
 
 import json
-import os
 import shutil
-import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -23,9 +20,9 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
+from harness import DevCluster
 from quixstreams import Application
 
-KONTIKI = os.environ["KONTIKI_BIN"]
 KEYS = [f"word {number}" for number in range(12)]
 COUNT = 200
 TOTAL = len(KEYS) * COUNT
@@ -56,27 +53,6 @@ def work(servers: str, state_dir: str) -> None:
     words = app.dataframe(app.topic("words"))
     words.apply(count, stateful=True).to_topic(app.topic("counts"))
     app.run()
-
-
-def start_cluster(stack: ExitStack, folder: str) -> tuple[int, int]:
-    """Returns the gRPC port and the process id of node 1."""
-    for _ in range(20):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port: int = free.getsockname()[1]
-        command = [KONTIKI, "dev", "--nodes=3", f"--base-port={port}"]
-        command += [f"--kafka-port={port + 30}", f"--data-dir={folder}/{port}"]
-        cluster = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-        stack.enter_context(cluster)
-        stack.callback(cluster.terminate)
-        assert cluster.stdout
-        pid = None
-        for line in cluster.stdout:
-            if line.startswith("1 "):
-                pid = int(line.split()[1])
-            elif line.startswith("ready"):
-                assert pid, "the table of nodes is missing"
-                return port, pid
-    raise AssertionError("the cluster does not start")
 
 
 class Worker:
@@ -144,11 +120,10 @@ def read_counts(servers: str) -> dict[str, list[int]]:
 
 def test(stack: ExitStack) -> None:
     folder = stack.enter_context(tempfile.TemporaryDirectory())
-    port, node = start_cluster(stack, folder)
-    servers = ",".join(f"127.0.0.1:{port + 30 + at}" for at in range(3))
+    cluster = stack.enter_context(DevCluster(Path(folder)))
+    servers = cluster.addresses("kafka")
     for topic in "words", "counts":
-        command = [KONTIKI, f"--bootstrap=127.0.0.1:{port}", "topic", "create", topic]
-        subprocess.run([*command, f"--partitions={PARTITIONS}"], check=True, timeout=60)
+        cluster.command("topic", "create", topic, f"--partitions={PARTITIONS}")
     producer = Producer({"bootstrap.servers": servers, "enable.idempotence": True})
     for key in KEYS * COUNT:
         producer.produce("words", b"{}", key)
@@ -162,7 +137,7 @@ def test(stack: ExitStack) -> None:
     worker.run_until(TOTAL // 5)
     worker.kill()
     worker.run_until(TOTAL * 2 // 5)
-    os.kill(node, signal.SIGKILL)
+    cluster.kill(1)
     worker.run_until(TOTAL * 3 // 5)
     worker.kill()
     # The next worker must restore the counts from the changelog topic.

@@ -1,46 +1,23 @@
 """ACLs, SCRAM credentials and topic configs through confluent-kafka's AdminClient,
 on a node of its own."""
 
-import os
-import socket
-import subprocess
 import tempfile
-import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import confluent_kafka
 from confluent_kafka import admin as kafka_admin
+from harness import DevCluster, wait_until
 
 # The package does not export all of these names to type checkers.
 api: Any = kafka_admin
-KONTIKI = os.environ["KONTIKI_BIN"]
 PASSWORD = "correct horse"
-
-
-def start(stack: ExitStack) -> int:
-    """Returns the port for Kafka."""
-    (folder / "admin").write_text(f"admin:{PASSWORD}")
-    for _ in range(20):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port: int = free.getsockname()[1]
-        command = [KONTIKI, "dev", "--nodes=1", f"--base-port={port}"]
-        command += [f"--kafka-port={port + 3}", f"--data-dir={folder}/{port}"]
-        command += ["--set=access.enabled=true"]
-        command += [f"--set=access.administrator_file={folder}/admin"]
-        node = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
-        stack.callback(node.terminate)
-        assert node.stdout
-        if any(line.startswith(b"ready") for line in node.stdout):
-            return port + 3
-    raise AssertionError("the node doesn't start")
 
 
 def properties(user: str, mechanism: str = "SCRAM-SHA-512") -> dict[str, Any]:
     return {
-        "bootstrap.servers": f"127.0.0.1:{port}",
+        "bootstrap.servers": node.address("kafka"),
         "security.protocol": "SASL_PLAINTEXT",
         "sasl.mechanism": mechanism,
         "sasl.username": user,
@@ -66,13 +43,6 @@ def send(topic: str, mechanism: str = "SCRAM-SHA-512") -> str | None:
     while not told:
         producer.poll(0.1)
     return told[0].name() if told[0] else None
-
-
-def eventually(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, "the condition does not hold"
-        time.sleep(0.1)
 
 
 def acl(words: str, host: str = "*") -> Any:
@@ -122,12 +92,12 @@ def check_acls() -> None:
     for_host = acl("allow write topic literal wages", "127.0.0.1")
     assert result(admin.create_acls([for_host])) == "INVALID_REQUEST"
     assert sorted(admin.describe_acls(everything).result(60)) == sorted(wish)
-    eventually(lambda: send("orders") is None)
+    wait_until(lambda: send("orders") is None, timeout_s=60)
     assert send("orders", "PLAIN") is None
     assert send("orders-private") == "TOPIC_AUTHORIZATION_FAILED"
     assert send("wages") == "TOPIC_AUTHORIZATION_FAILED"
     assert sorted(result(admin.delete_acls([everything]))) == sorted(wish)
-    eventually(lambda: send("orders") == "TOPIC_AUTHORIZATION_FAILED")
+    wait_until(lambda: send("orders") == "TOPIC_AUTHORIZATION_FAILED", timeout_s=60)
 
 
 def check_deletion() -> None:
@@ -140,7 +110,7 @@ def check_deletion() -> None:
 
 with ExitStack() as stack:
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-    port = start(stack)
+    node = stack.enter_context(DevCluster(folder, nodes=1, administrator=f"admin:{PASSWORD}"))
     admin = api.AdminClient(properties("admin"))
     check_configs()
     check_credential()

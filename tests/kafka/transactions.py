@@ -2,7 +2,6 @@
 
 import asyncio
 import sys
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Protocol
@@ -10,6 +9,7 @@ from typing import Any, Protocol
 import aiokafka
 import confluent_kafka
 import kafka
+from harness import wait_until
 from kafka.structs import OffsetAndMetadata
 
 SERVERS = sys.argv[1]
@@ -195,10 +195,7 @@ def committed_offset(name: str) -> int:
 
 
 def await_state(name: str, state: str) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while (found := admin.describe_transactions([name])[name]).state != state:
-        assert time.monotonic() < deadline, found
-        time.sleep(0.05)
+    wait_until(lambda: admin.describe_transactions([name])[name].state == state, state, TIMEOUT_S)
 
 
 def write(client: Client, value: bytes, offset: int) -> None:

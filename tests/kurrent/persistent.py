@@ -9,12 +9,12 @@ import re
 import subprocess
 import sys
 import threading
-import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+from harness import wait_until
 from kurrentdbclient import (
     KurrentDBClient,
     NewEvent,
@@ -70,10 +70,11 @@ def ids(events: Iterable[RecordedEvent]) -> list[uuid.UUID]:
 
 
 def wait_for(stream: str, holds: Callable[[SubscriptionInfo], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not holds(info := client.get_subscription_info(GROUP, stream)):
-        assert time.monotonic() < deadline, info
-        time.sleep(0.05)
+    def check() -> bool:
+        assert holds(info := client.get_subscription_info(GROUP, stream)), info
+        return True
+
+    wait_until(check, timeout_s=TIMEOUT_S, retry_on=(AssertionError,))
 
 
 def kontiki(*arguments: str) -> str:

@@ -5,8 +5,7 @@ import os
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from _harness import HOST
-from _servers import free_ports
+from harness import HOST, reserve_ports
 from standardwebhooks import Webhook
 
 
@@ -28,7 +27,7 @@ class Endpoint:
     def __init__(self, folder, respond, tls=None):
         self.respond, self.tls = respond, tls
         self.webhook = Webhook(new_secret(folder / "secret"))
-        self.port = free_ports(1)
+        self.port = reserve_ports()
         # The path, headers and body of each request with a valid signature.
         self.requests = []
 

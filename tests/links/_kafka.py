@@ -5,9 +5,9 @@ import urllib.request
 from contextlib import ExitStack, closing
 
 import confluent_kafka as kafka
-from _harness import HOST, PASSWORD, background, run, script
-from _servers import free_ports, listens
+from _programs import PASSWORD, run, script
 from confluent_kafka.admin import AdminClient, NewTopic
+from harness import HOST, Program, listens, reserve_ports
 from java import java
 
 BROKER = "org.apache.kafka:kafka_2.13:4.4.0"
@@ -22,7 +22,7 @@ class Kafka(ExitStack):
     def __init__(self, folder, nodes=1, tls=None):
         super().__init__()
         self.folder, self.nodes, self.tls = folder, range(1, nodes + 1), tls
-        self.first, self.programs = free_ports(3 * nodes), {}
+        self.first, self.programs = reserve_ports(), {}
         self.servers = ",".join(f"{HOST}:{self.port(it)}" for it in self.nodes)
         self.secure_address = f"{HOST}:{self.port(1) + 2}"
         folder.mkdir()
@@ -100,7 +100,7 @@ class Kafka(ExitStack):
         for node in nodes:
             command = self.command("kafka.Kafka", self.folder / f"{node}.properties")
             log = self.folder / f"kafka-{node}.log"
-            self.programs[node] = self.enter_context(background(log, *command))
+            self.programs[node] = self.enter_context(Program(log, *command))
             self.callback(self.programs[node].process.kill)
         for node in nodes:
             self.programs[node].until("its port", lambda it=node: listens(self.port(it)))

@@ -6,32 +6,22 @@ import re
 import subprocess
 import sys
 import threading
-import time
 import urllib.request
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-import _harness
-from _harness import ENVIRONMENT, HOST, KONTIKI, PASSWORD, ROOT, background, run
-from _servers import free_ports, listens
+import _programs
+from _programs import PASSWORD, ROOT, run
+from harness import ENVIRONMENT, HOST, KONTIKI, Program, listens, reserve_ports, wait_until
 
 PATIENCE_S = int(os.environ.get("LINKS_PATIENCE_S", 180))
 
 
 def until(what, condition):
-    """Returns the first true value of a condition."""
-    deadline = time.monotonic() + PATIENCE_S
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"waited {PATIENCE_S} s for {what}"
-        time.sleep(0.2)
-    return value
+    return wait_until(condition, what, PATIENCE_S, pause_s=0.2)
 
 
-class Cluster(_harness.Cluster):
-    def __init__(self, folder, nodes=3, secure=False):
-        folder.mkdir(exist_ok=True)
-        super().__init__(folder, nodes, secure)
-
+class Cluster(_programs.Cluster):
     def json(self, words):
         return json.loads(self.command("--output=json", *words.split()))
 
@@ -63,7 +53,7 @@ class Link(ExitStack):
         super().__init__()
         self.folder, self.file = folder, folder / "links.toml"
         self.file.write_text(text)
-        self.port, self.starts, self.program = free_ports(1), 0, None
+        self.port, self.starts, self.program = reserve_ports(), 0, None
         self.env = {"KONTIKI_LINK_LISTEN": f"{HOST}:{self.port}"}
         self.env |= cluster.variables() if cluster else {}
 
@@ -71,7 +61,7 @@ class Link(ExitStack):
         self.starts += 1
         log = self.folder / f"link-{self.starts}.log"
         command = KONTIKI, "link", "run", self.file, *flags
-        program = self.enter_context(background(log, *command, env=self.env))
+        program = self.enter_context(Program(log, *command, env=self.env))
         program.until("its start", lambda: "running" in log.read_text())
         return program
 
@@ -80,11 +70,10 @@ class Link(ExitStack):
         return self
 
     def run_second_copy(self):
-        return self.start(f"--listen={HOST}:{free_ports(1)}")
+        return self.start(f"--listen={HOST}:{reserve_ports()}")
 
     def kill(self):
-        self.program.process.kill()
-        self.program.process.wait()
+        self.program.kill()
 
     def stop(self):
         self.program.process.terminate()
@@ -163,7 +152,7 @@ class Guide:
         path = f"{folder}/bin:{Path(sys.executable).parent}:{os.environ['PATH']}"
         self.env = {
             "PATH": path,
-            "KONTIKI_LINK_LISTEN": f"{HOST}:{free_ports(1)}",
+            "KONTIKI_LINK_LISTEN": f"{HOST}:{reserve_ports()}",
         } | env
 
     def __enter__(self):
@@ -192,7 +181,7 @@ class Guide:
         """Runs a block's only command until the `with` block ends."""
         command = "bash", "-c", f"exec {self.block(part)}"
         port = port or int(self.env["KONTIKI_LINK_LISTEN"].split(":")[1])
-        with background(self.folder / f"{log}.log", *command, env=self.env) as program:
+        with Program(self.folder / f"{log}.log", *command, env=self.env) as program:
             program.until(f"port {port}", lambda: listens(port))
             yield program
 

@@ -7,9 +7,10 @@ import urllib.request
 
 import boto3
 import pika
-from _harness import HOST, equal, run, tool
 from _links import Cluster, Guide, same_items, until
+from _programs import equal, run, tool
 from _servers import rabbitmq
+from harness import HOST
 from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
 
 MESSAGES = 30_000

@@ -6,15 +6,16 @@ import shutil
 import time
 
 import confluent_kafka as kafka
-from _harness import PASSWORD, background, equal
 from _kafka import Clients, Kafka, rest
 from _links import Cluster, Guide, Link, repeating, same_items, until
+from _programs import PASSWORD, equal
 from confluent_kafka.admin import (
     AlterConfigOpType,
     ConfigEntry,
     ConfigResource,
     NewPartitions,
 )
+from harness import Program
 from java import program, serve
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -273,7 +274,7 @@ def check_streams(folder):
         )
         with (
             Link(folder, file_for(source), cluster).run() as link,
-            background(folder / "streams.log", *command) as streams,
+            Program(folder / "streams.log", *command) as streams,
         ):
 
             def promote():

@@ -9,9 +9,9 @@ from collections import Counter
 
 import pika
 from _endpoint import Endpoint, new_secret
-from _harness import HOST, equal
 from _links import Cluster, Guide, Link, same_items, until
-from _servers import free_ports
+from _programs import equal
+from harness import HOST, reserve_ports
 
 OUTAGE_SECONDS = int(os.environ.get("LINKS_OUTAGE_SECONDS", 120))
 
@@ -47,7 +47,7 @@ def values(cluster, topic):
 
 
 def check_guide(folder):
-    first = free_ports(2)
+    first = reserve_ports()
     ports = {"8000": str(first), "8001": str(first + 1)}
     with (
         Cluster(folder / "cluster") as cluster,

@@ -9,9 +9,10 @@ import time
 import urllib.request
 
 import confluent_kafka as kafka
-from _harness import KONTIKI, PASSWORD, equal, run
 from _kafka import Clients
 from _links import Cluster, Guide, Link, repeating, same_items, until
+from _programs import PASSWORD, equal, run
+from harness import KONTIKI
 
 
 def file_for(folder, primary, standby, *lines):
@@ -69,7 +70,7 @@ def check_guide(folder):
                 north.command("cluster", "health")
                 equal(north.json("topic list"), [])
                 link.refuses("the primary responds", "promote", "--primary-stopped")
-                south.stack.close()
+                south.close()
                 link.refuses("pass --primary-stopped", "promote")
                 assert "Promoted the standby" in guide.run("link promote")
                 until(
@@ -144,7 +145,7 @@ def check_kills(folder):
                 safe = len(committed)
                 await_backup(link)
                 added = old.read("added")
-            south.stack.close()
+            south.close()
             # Both links are still running.
             link.command("promote", "--primary-stopped")
         left, right = (sorted(int(it[2]) for it in new.read(topic)) for topic in ("left", "right"))
@@ -174,7 +175,7 @@ def check_store(folder):
             await_backup(link.run())
 
             # An empty cluster at the primary's address must not replace the data.
-            south.stack.close()
+            south.close()
             shutil.rmtree(south.data)
             with south:
                 link.await_problem("the standby follows cluster")

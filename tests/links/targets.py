@@ -9,11 +9,12 @@ from pathlib import Path
 
 import standby
 from _endpoint import Endpoint
-from _harness import HOST, background, equal, script
 from _kafka import Clients, Kafka
 from _links import Cluster, Link, until
+from _programs import equal, script
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import OffsetSpec
+from harness import HOST, Program
 from java import LOGGER, tool
 from kafka import file_for
 from push import create_queue, send
@@ -83,7 +84,7 @@ def check_kafka(folder):
         command = [tool("java") / "java", "-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-cp"]
         command += [script("jars", *MIRROR_MAKER, LOGGER)]
         command += ["org.apache.kafka.connect.mirror.MirrorMaker", settings]
-        with background(folder / "mirror.log", *command) as peer:
+        with Program(folder / "mirror.log", *command) as peer:
             results["peer"] = copy_rate(new, "old.large", count), peak_mib(peer)
             peer.process.kill()
     for name, (rate, memory) in results.items():

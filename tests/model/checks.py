@@ -1,9 +1,10 @@
 """Assertions. Each has a name, so that shortening can tell one failure from another."""
 
 import contextlib
-import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
+
+from harness import wait_until
 
 T = TypeVar("T")
 
@@ -27,16 +28,8 @@ def equal(check: str, subject: str, actual: object, expected: object) -> None:
 
 def eventually(check: Callable[[], T], timeout_s: float) -> T:
     """Repeats a check until it passes, and otherwise raises its last failure."""
-    deadline = time.monotonic() + timeout_s
-    pause_s = 0.005
-    while True:
-        try:
-            return check()
-        except Failure:
-            if time.monotonic() > deadline:
-                raise
-        time.sleep(pause_s)
-        pause_s = min(2 * pause_s, 0.2)
+    # In a list, a false result also counts as a success.
+    return wait_until(lambda: [check()], timeout_s=timeout_s, pause_s=0.2, retry_on=(Failure,))[0]
 
 
 @contextlib.contextmanager

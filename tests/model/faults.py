@@ -48,7 +48,7 @@ def back_up_and_restore(world: World) -> None:
     """Replaces the cluster with a new one that is restored from its backup."""
     # A restore fences transactional producers.
     close_producers(world)
-    backups = world.cluster.directory / "backups"
+    backups = world.cluster.folder / "backups"
     shutil.rmtree(backups, ignore_errors=True)
     world.cluster.command("backup", "create", str(backups))
     world.clients.close()

@@ -4,7 +4,6 @@ import json
 import os
 import subprocess
 import sys
-import time
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ import boto3
 import confluent_kafka
 import kurrentdbclient
 import pika
+from harness import wait_until
 
 import kontiki
 
@@ -88,10 +88,7 @@ def command(*arguments: str) -> str:
 
 
 def first(poll: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (found := poll()):
-        assert time.monotonic() < deadline, "no message arrived"
-    return found[0]
+    return wait_until(poll, "a message", TIMEOUT_S, pause_s=0)[0]
 
 
 def of_headers(body: bytes, pairs: Any, received: Any = None) -> Message:

@@ -6,9 +6,7 @@ command line.
 
 import json
 import re
-import subprocess
 import tempfile
-import time
 import urllib.request
 from pathlib import Path
 from typing import Any
@@ -17,7 +15,7 @@ import boto3
 import confluent_kafka.admin
 import kurrentdbclient
 import pika
-from _node import KONTIKI, node
+from harness import DevCluster, wait_until
 
 # The module's type hints do not export its classes.
 admin: Any = confluent_kafka.admin
@@ -32,10 +30,8 @@ GRANT = ("*", admin.AclOperation.DESCRIBE_CONFIGS, admin.AclPermissionType.ALLOW
 
 
 class Cluster:
-    def __init__(self, folder: Path, environment: dict[str, str]) -> None:
-        lines = map(str.split, (folder / "dev.log").read_text().splitlines())
-        self.at = {it[0]: it[1].removeprefix("http://") for it in lines if it[1:]}
-        self.environment = environment
+    def __init__(self, node: DevCluster) -> None:
+        self.node, self.at = node, node.listeners[1]
         self.kafka = admin.AdminClient({"bootstrap.servers": self.at["kafka"]})
         self.sqs, self.sns = self.aws("sqs"), self.aws("sns")
         url = f"kurrentdb://{self.at['kurrentdb']}?Tls=false"
@@ -51,10 +47,7 @@ class Cluster:
         )
 
     def run(self, line: str, text: str = "", status: int = 0) -> str:
-        command = [KONTIKI, *line.split()]
-        done = subprocess.run(
-            command, env=self.environment, input=text, capture_output=True, text=True
-        )
+        done = self.node.run(*line.split(), data=text)
         assert done.returncode == status, done.stdout + done.stderr
         return done.stdout + (done.stderr if status else "")
 
@@ -195,10 +188,7 @@ def edit(it: Cluster, file: str) -> None:
     # The gateway applies a new policy to the queue, and the file does not revert that.
     longer = file.replace('"definition":{"max-length":5', '"definition":{"max-length":9')
     it.run("apply - --allow-data-loss", longer)
-    deadline = time.monotonic() + 120
-    while "length_max = 900" not in it.run("export --kind queue"):
-        assert time.monotonic() < deadline
-        time.sleep(0.5)
+    wait_until(lambda: "length_max = 900" in it.run("export --kind queue"), "the policy", 120, 0.5)
     assert json.loads(it.run("apply - --output json", longer)) == {"changes": []}
 
 
@@ -207,16 +197,16 @@ def blocks(language: str) -> list[str]:
     return re.findall(f"```{language}\n(.*?)```", text, re.DOTALL)
 
 
-with tempfile.TemporaryDirectory() as one, node(Path(one), FLAGS) as environment:
-    cluster = Cluster(Path(one), environment)
+with tempfile.TemporaryDirectory() as one, DevCluster(Path(one), *FLAGS, nodes=1) as node:
+    cluster = Cluster(node)
     create(cluster)
     cluster.run("apply -", blocks("toml")[0])
     assert cluster.run("apply -", blocks("toml")[0]) == "No changes\n"
     exported, originals = cluster.run("export"), described(cluster)
     assert cluster.run("apply - --prune", exported) == "No changes\n"
     del cluster
-with tempfile.TemporaryDirectory() as two, node(Path(two), FLAGS) as environment:
-    cluster = Cluster(Path(two), environment)
+with tempfile.TemporaryDirectory() as two, DevCluster(Path(two), *FLAGS, nodes=1) as node:
+    cluster = Cluster(node)
     print(cluster.run("apply -", exported).splitlines()[-1])
     assert cluster.run("export") == exported
     assert cluster.run("apply -", exported) == "No changes\n"

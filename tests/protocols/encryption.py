@@ -16,7 +16,7 @@ from pathlib import Path
 
 import confluent_kafka
 import zstandard
-from _node import KONTIKI, node
+from harness import KONTIKI, DevCluster
 
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 # Backups omit these.
@@ -119,20 +119,22 @@ def found_in(directory: Path, marks: dict[str, str]) -> set[str]:
 
 
 def check(folder: Path, is_encrypted: bool) -> None:
-    data, backups = folder / "node-1", folder / "backups"
+    data, backups = folder / "data/node-1", folder / "backups"
     flags = ["--set=storage.free_bytes_min=0", "--set=segments.preallocate=false"]
-    key = [f"--key-file={folder}/master.key"] if is_encrypted else []
-    with node(folder, flags + ["--encrypt"] * is_encrypted) as environment:
+    key = [f"--key-file={folder}/data/master.key"] if is_encrypted else []
+    with DevCluster(folder, *flags, *["--encrypt"] * is_encrypted, nodes=1) as node:
+        environment = node.client_environment() | {"KONTIKI_BIN": KONTIKI}
         backup = [KONTIKI, "backup", "create", str(backups), "--incremental", *key]
         subprocess.run(backup, env=environment, check=True)
-        write = [sys.executable, __file__, str(folder / "dev.log"), str(is_encrypted)]
+        write = [sys.executable, __file__, str(node.log), str(is_encrypted)]
         marks = json.loads(subprocess.check_output(write, env=environment))
         subprocess.run(backup, env=environment, check=True)
         expected = set() if is_encrypted else set(marks)
         found = found_in(data, marks)
         assert found == expected, found ^ expected
     # A start moves the rows to SST files. It needs no flag to find the key again.
-    with node(folder, flags):
+    node.flags = flags
+    with node:
         pass
     recover = [KONTIKI, "recover", str(data), "--to", str(folder / "recovered"), *key]
     subprocess.run(recover, check=True)

@@ -35,7 +35,7 @@ def use_logins(cluster: Cluster) -> Rows:
         ("ann", "queue peek ordered"),
         ("ann", "queue peek prio"),
     ]:
-        is_allowed = cluster.run(*command.split(), user=user).returncode == 0
+        is_allowed = cluster.run(*command.split(), env={"KONTIKI_USER": user}).returncode == 0
         yield from flatten(f"secret.may.{user}.{command}", is_allowed)
     for mechanism in "SCRAM-SHA-256", "SCRAM-SHA-512":
         options = _kafka.options(cluster, "ann", mechanism)

@@ -6,8 +6,9 @@ from typing import Any
 
 import pika
 import pika.exceptions
-from _cluster import HOST, PASSWORD, Cluster
+from _cluster import PASSWORD, Cluster
 from _rows import Rows, flatten, select
+from harness import HOST
 
 QUEUES = ["parcels", "returns", "heavy"]
 FIELDS = {

@@ -5,9 +5,10 @@ import json
 from typing import Any
 
 import boto3
-from _cluster import HOST, Cluster
+from _cluster import Cluster
 from _rows import Rows, flatten, select
 from botocore.config import Config
+from harness import HOST
 
 ACCOUNT = "000000000000"
 REGION = "us-east-1"

@@ -61,7 +61,7 @@ def observe(cluster: Cluster, request: str, variables: dict[str, str]) -> set[st
     request = Template(request).substitute(variables)
     kind, _, target = request.removeprefix("once ").partition(" ")
     if kind == "GET":
-        documents = [cluster.get(cluster.console_port, target)]
+        documents = [cluster.get(cluster.port("http"), target)]
     elif target == "cluster health":
         # The exit status depends on the machine, for example on its free disk space.
         documents = [json.loads(cluster.run(*target.split(), "--output=json").stdout)]

@@ -6,8 +6,9 @@ from contextlib import closing, contextmanager
 from typing import Any
 
 import kafka
-from _cluster import HOST, PASSWORD, TIMEOUT_S, Cluster, Failure
+from _cluster import PASSWORD, TIMEOUT_S, Cluster
 from _rows import Rows, flatten, select
+from harness import HOST, Failure
 
 PARTITION_COUNTS = {"events": 2, "ledger": 1}
 

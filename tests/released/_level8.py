@@ -18,7 +18,7 @@ def read_events(cluster: Cluster) -> Rows:
 
 
 def read_messages(cluster: Cluster) -> Rows:
-    entries = cluster.output("topic", "list-keys", "views", "--values")
+    entries = cluster.command("topic", "list-keys", "views", "--values")
     yield from flatten("lookup", entries.split())
     records = cluster.documents("consume refunds --until-end --subject refunds --as-version 2.0")
     yield from flatten("converted", [json.loads(each["value"]) for each in records])
@@ -43,6 +43,6 @@ def use_conditions_and_feed(cluster: Cluster) -> Rows:
 def commit_prepared(cluster: Cluster) -> Rows:
     before = cluster.json_text("queue peek prepared")
     yield from flatten("prepared.before", "decided" in before)
-    cluster.output("transaction", "commit", cluster.fixture("transaction"))
+    cluster.command("transaction", "commit", cluster.fixture("transaction"))
     after = cluster.json_text("queue receive prepared --wait-ms 20s")
     yield from flatten("prepared.after", "decided" in after)

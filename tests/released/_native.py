@@ -31,7 +31,7 @@ def read_topics(cluster: Cluster) -> Rows:
             ]
             yield " ".join(map(str, fields))
     file = cluster.folder / "file"
-    cluster.output("consume", "files", "--from=earliest", "--until-end", f"--output-file={file}")
+    cluster.command("consume", "files", "--from=earliest", "--until-end", f"--output-file={file}")
     yield hashlib.sha256(file.read_bytes()).hexdigest()
 
 

@@ -1,6 +1,6 @@
 """Opens the data of a released version with the program at $KONTIKI_BIN.
 
-Usage: open_data.py RELEASE stored|power-cut|backup
+Usage: scripts/examples released RELEASE stored|power-cut|backup
 
 Exits with 0 if everything is read as the release read it. Otherwise it prints the
 differences, and the last line gives the reason. See tests/it/released/README.md.
@@ -9,6 +9,7 @@ differences, and the last line gives the reason. See tests/it/released/README.md
 import doctest
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -24,11 +25,12 @@ import _fields
 import _kafka
 import _level8
 import _native
-from _cluster import TIMEOUT_S, Cluster, Failure
+from _cluster import TIMEOUT_S, Cluster
 from _rows import Rows, differences
+from harness import Failure
 
 # The feature level of each release's data.
-RELEASES = {"2a7ad36": 7, "df33928": 8}
+RELEASES = {"2a7ad36": 7, "df33928": 8, "efd938e": 9, "efd938e-encrypted": 9}
 FIXTURES = Path(__file__).resolve().parents[1] / "it" / "released"
 WAYS = ["stored", "power-cut", "backup"]
 DIFFERENCES_SHOWN_MAX = 30
@@ -113,7 +115,8 @@ def read_rows(cluster: Cluster, steps: list[Step]) -> list[str]:
 
 def expected_rows(fixtures: Path, way: str) -> list[str]:
     rows = (fixtures / "expected.txt").read_text(encoding="utf-8").splitlines()
-    rows = [CORRECTED.get(row, row) for row in rows]
+    if RELEASES[fixtures.name] <= 8:
+        rows = [CORRECTED.get(row, row) for row in rows]
     return [row for row in rows if way != "backup" or not NOT_IN_BACKUP.match(row)]
 
 
@@ -132,12 +135,18 @@ def check(fixtures: Path, way: str, folder: Path) -> str:
     """Returns a summary, or raises Failure."""
     unpack(fixtures, way, folder)
     cluster = Cluster(folder, fixtures, is_restored=way == "backup")
-    backup = str(folder / "backup")
+    backup = [str(folder / "backup")]
+    if (fixtures / "backup.key").exists():
+        # Git does not keep the permissions that a key file needs.
+        key = Path(shutil.copy(fixtures / "backup.key", folder))
+        key.chmod(0o600)
+        backup.append(f"--key-file={key}")
+        cluster.flags.append("--encrypt")
     if cluster.is_restored:
-        cluster.output("backup", "verify", backup)
-    with cluster.running():
+        cluster.command("backup", "verify", *backup)
+    with cluster:
         if cluster.is_restored:
-            cluster.output("backup", "restore", backup)
+            cluster.command("backup", "restore", *backup)
         rows = read_rows(cluster, STEPS)
         # This changes data that the steps read, and describes the prepared transaction.
         fields = check_fields(cluster) if way == "stored" else []
@@ -165,9 +174,9 @@ def check(fixtures: Path, way: str, folder: Path) -> str:
 
 def main() -> int:
     release, way = sys.argv[1:] if len(sys.argv) == 3 else ("", "")
-    if release not in RELEASES or way not in WAYS or "KONTIKI_BIN" not in os.environ:
+    if release not in RELEASES or way not in WAYS:
         arguments = f"{'|'.join(RELEASES)} {'|'.join(WAYS)}"
-        print(f"usage: KONTIKI_BIN=PROGRAM open_data.py {arguments}")
+        print(f"usage: scripts/examples released {arguments}")
         return 2
     # As exceptions, these signals also stop the cluster and remove its folder.
     for number in signal.SIGALRM, signal.SIGINT, signal.SIGTERM:

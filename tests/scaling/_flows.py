@@ -82,7 +82,7 @@ class KafkaPlain(Flow):
     def __init__(self, cluster: Cluster, name: str, rate: float = 40, partitions: int = 1) -> None:
         super().__init__(cluster, name, rate)
         self.partitions = range(partitions)
-        cluster.command(f"topic create {name} --partitions={partitions}")
+        cluster.json(f"topic create {name} --partitions={partitions}")
 
     def client(self, kind: Any, settings: dict[str, Any]) -> Any:
         servers = {"bootstrap.servers": self.cluster.addresses("kafka")}

@@ -35,7 +35,7 @@ def create_flows(cluster: Cluster) -> tuple[KafkaPlain, Flow, Flow, Flow, Flow]:
 
 def move(cluster: Cluster, flow: Flow) -> None:
     target = cluster.other_shard(cluster.shard_of(flow.name))
-    cluster.command(f"{flow.kind} move {flow.name} --to-shard={target}")
+    cluster.json(f"{flow.kind} move {flow.name} --to-shard={target}")
 
     def has_arrived() -> None:
         equal("move", f"the shard of {flow.name}", cluster.shard_of(flow.name), target)
@@ -65,7 +65,7 @@ def check_growth(directory: Path, _: Namespace) -> None:
             progress(flows, 40)
             # The plan then has to move most of these, and not only idle partitions.
             for flow in flows:
-                cluster.command(f"{flow.kind} move {flow.name} --to-shard=1")
+                cluster.json(f"{flow.kind} move {flow.name} --to-shard=1")
             cluster.grow(5)
             shards = {it.name: cluster.shard_of(it.name) for it in flows}
             require(max(shards.values()) > 4, "growth", f"no new shard is used: {shards}")
@@ -78,10 +78,10 @@ def kill_during_move(cluster: Cluster, flows: list[Flow], role: str) -> None:
     source = cluster.shard_of(name)
     target = cluster.other_shard(source)
     victim = cluster.leader({"source": source, "target": target, "catalog": 0}[role])
-    cluster.command(f"{flows[0].kind} move {name} --to-shard={target} --detach")
+    cluster.json(f"{flows[0].kind} move {name} --to-shard={target} --detach")
 
     def is_copying() -> str:
-        moves = cluster.command("cluster describe")["partition_moves"] or []
+        moves = cluster.json("cluster describe")["partition_moves"] or []
         left = [
             (it["size_bytes"] or 0) - it["copied_bytes"]
             for it in moves
@@ -92,15 +92,15 @@ def kill_during_move(cluster: Cluster, flows: list[Flow], role: str) -> None:
         return f"{left[0] / 1e6:.1f} MB left"
 
     for flow in flows[1:]:
-        cluster.command(f"{flow.kind} move {flow.name} --detach")
+        cluster.json(f"{flow.kind} move {flow.name} --detach")
     left = eventually(is_copying, 20)
     cluster.kill(victim)
     print(f"  killed the {role}'s leader, node {victim}, with {left} of {name}")
     progress(flows)
-    cluster.start(victim)
+    cluster.start_node(victim)
 
     def have_finished() -> None:
-        moves = cluster.command("cluster describe")["partition_moves"]
+        moves = cluster.json("cluster describe")["partition_moves"]
         equal("move", "the list of unfinished moves", moves, [])
 
     eventually(have_finished, TIMEOUT_S)
@@ -127,7 +127,7 @@ def check_kills(directory: Path, options: Namespace) -> None:
                 for large in (topic, queue):
                     kill_during_move(cluster, [large, *others], role)
         account(flows)
-        described = cluster.command(f"queue describe {queue.name}")
+        described = cluster.json(f"queue describe {queue.name}")
         equal("messages", "the number of delayed ones", described["scheduled"], delayed)
 
 

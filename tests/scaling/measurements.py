@@ -24,16 +24,16 @@ def report(subject: str, ratio: float, target: float, at_least: bool = False) ->
 def peak_mb(cluster: Cluster) -> float:
     """Returns the largest peak RSS of a node since the previous call."""
     peaks = []
-    for process in cluster.processes.values():
-        status = Path(f"/proc/{process.pid}/status").read_text()
+    for node in cluster.running.values():
+        status = Path(f"/proc/{node.process.pid}/status").read_text()
         peaks.append(int(status.partition("VmHWM:")[2].split()[0]) * 1024 / 1e6)
-        Path(f"/proc/{process.pid}/clear_refs").write_text("5")
+        Path(f"/proc/{node.process.pid}/clear_refs").write_text("5")
     return max(peaks)
 
 
 def cpu_shares(cluster: Cluster, seconds: float) -> dict[int, float]:
     """Waits, and returns the share of one core that each node has used meanwhile."""
-    pids = {node: [it.pid] for node, it in cluster.processes.items()}
+    pids = {node: [it.process.pid] for node, it in cluster.running.items()}
     before = {node: cpu_seconds(it) for node, it in pids.items()}
     time.sleep(seconds)
     return {node: (cpu_seconds(it) - before[node]) / seconds for node, it in pids.items()}
@@ -73,7 +73,7 @@ def move_under_load(directory: Path, megabytes: int, seconds: float) -> float:
             baseline = time.monotonic()
             time.sleep(seconds)
             peak_before, start = peak_mb(cluster), time.monotonic()
-            cluster.command(f"topic move moving --to-shard={target}", 3600)
+            cluster.json(f"topic move moving --to-shard={target}", 3600)
             end, peak = time.monotonic(), peak_mb(cluster)
             pause = longest_pause_ms(moving, start)
             equal("move", "the partition's shard", cluster.shard_of("moving"), target)
@@ -82,7 +82,7 @@ def move_under_load(directory: Path, megabytes: int, seconds: float) -> float:
                 leader, killed = cluster.leader(target), time.monotonic()
                 cluster.kill(leader)
                 failovers.append(round(longest_pause_ms(moving, killed)))
-                cluster.start(leader)
+                cluster.start_node(leader)
                 cluster.wait_until_healthy()
         print(f"  {megabytes} MB moved in {end - start:.1f} s, including the cleanup")
         print(f"  peak RSS: {peak:.0f} MB during the move, {peak_before:.0f} MB before")
@@ -124,7 +124,7 @@ def check_balance(directory: Path, options: Namespace) -> None:
         # The clients connect again, and so use all nodes.
         with running(flows):
             busy = cpu_shares(cluster, 2 * options.seconds)
-        stored = dict.fromkeys(cluster.processes, 0.0)
+        stored = dict.fromkeys(cluster.running, 0.0)
         for partition in (it for flow in flows for it in cluster.partitions(flow.name)):
             for node in partition["replicas"]:
                 stored[node] += partition["bytes"] / 1e6
@@ -139,7 +139,7 @@ def check_throughput(directory: Path, options: Namespace) -> None:
     mbit, size = options.link_mbit, 8000
 
     def measure(cluster: LimitedCluster, load: KafkaLoad) -> float:
-        nodes = len(cluster.processes)
+        nodes = len(cluster.running)
         # Each link has at most 0.2 s of records waiting, which causes no elections.
         load.in_flight_max = max(1, round(0.2 * mbit * 1e6 / 8 / size * nodes / 3))
         with cluster.limited(mbit), running([load]):

@@ -12,6 +12,7 @@ from pathlib import Path
 import client_checks
 import measurements
 from _cluster import Skipped
+from harness import log_tails
 
 CHECKS = {
     "clients-moves": client_checks.check_moves,
@@ -45,9 +46,8 @@ def outcome(name: str, options: argparse.Namespace) -> str:
         except Exception as error:
             print(f"FAILED {name}: {error}")
             traceback.print_tb(error.__traceback__, file=sys.stdout)
-            for log in sorted(Path(directory).rglob("node-*.log")):
-                for line in log.read_text(errors="replace").splitlines()[-5:]:
-                    print(f"  {log.name}: {line[:300]}")
+            for line in log_tails(Path(directory), 5):
+                print(f"  {line}")
             if options.keep:
                 ignore = shutil.ignore_patterns("data")
                 shutil.copytree(directory, options.keep / name, ignore=ignore, dirs_exist_ok=True)

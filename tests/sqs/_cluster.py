@@ -1,16 +1,17 @@
 """Clients for the nodes in the first argument, and what all checks use."""
 
 import sys
-import time
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from types import ModuleType
 from typing import Any
 
 import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError
+from harness import wait_until
 
 NODES = sys.argv[1].split(",")
 INVALID = "InvalidParameterValue"
@@ -43,11 +44,7 @@ def bodies(messages: list[Any]) -> list[str]:
     return [message["Body"] for message in messages]
 
 
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, "it did not come true"
-        time.sleep(0.05)
+until = partial(wait_until, timeout_s=60)
 
 
 @contextmanager

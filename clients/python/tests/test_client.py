@@ -2,7 +2,8 @@ import logging
 import threading
 
 import pytest
-from cluster import free_ports, wait_until
+from cluster import wait_until
+from harness import reserve_ports
 
 import kontiki
 
@@ -39,7 +40,7 @@ def test_an_invalid_request_is_not_retried(client, monkeypatch):
 
 
 def test_an_unreachable_cluster_is_reported_as_without_effect():
-    address = f"127.0.0.1:{free_ports(1)[0]}"
+    address = f"127.0.0.1:{reserve_ports()}"
     with kontiki.Client(address, security=kontiki.Security(), timeout=0.2) as client:
         with pytest.raises(kontiki.UnavailableError, match=address) as raised:
             client.send("jobs", "a")

@@ -6,19 +6,18 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
-import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, before } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
 import axe from 'axe-core';
 import { chromium } from 'playwright-core';
 
 const { KONTIKI_BIN, CHROMIUM, CONSOLE_BUNDLE, CONSOLE_SCREENSHOTS } = process.env;
 const TIMEOUT_MS = 45_000;
+const HARNESS = fileURLToPath(new URL('../../../../../tests/harness/serve.py', import.meta.url));
 
 export const PASSWORD = 'correct horse battery';
 
@@ -28,7 +27,7 @@ export const MARKUP = '"><img src=x onerror=alert(1)><script>alert(2)</script>';
 // By default, these signals would not run the `exit` handlers that stop the child processes.
 for (const signal of ['SIGHUP', 'SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
 
-/** Starts the program. It does not outlive the tests, and its nodes do not outlive it. */
+/** Starts the program. It does not outlive the tests. */
 export function start(words, options, program = KONTIKI_BIN) {
   const child = spawn(program, words, options);
   const kill = () => child.kill('SIGKILL');
@@ -56,44 +55,21 @@ class Cluster {
   environment = {};
 
   async start({ nodes = 3, settings = [], hasLogins = false }) {
-    this.directory = mkdtempSync(join(tmpdir(), 'kontiki-console-'));
-    process.on('exit', () => rmSync(this.directory, { recursive: true, maxRetries: 5 }));
-    const all = [...settings, ...(hasLogins ? this.#createAdministrator() : [])];
-    // Another program may use one of the ports.
-    for (let attempt = 0; attempt < 5; attempt += 1) {
-      this.basePort = 12_000 + 100 * randomInt(10);
-      if (await this.#run(nodes, all)) return;
+    const words = [HARNESS, `--nodes=${nodes}`, ...settings.map((it) => `--set=${it}`)];
+    if (hasLogins) {
+      words.push(`--administrator=root:${PASSWORD}`);
+      this.environment = { KONTIKI_USER: 'root', KONTIKI_PASSWORD: PASSWORD };
     }
-    assert.fail(`the cluster did not start:\n${this.output}`);
-  }
-
-  #createAdministrator() {
-    const file = join(this.directory, 'administrator');
-    writeFileSync(file, `root:${PASSWORD}\n`, { mode: 0o600 });
-    this.environment = { KONTIKI_USER: 'root', KONTIKI_PASSWORD: PASSWORD };
-    return ['access.enabled=true', `access.administrator_file=${file}`];
-  }
-
-  #run(nodes, settings) {
-    const data = join(this.directory, String(this.basePort));
-    const options = [`--nodes=${nodes}`, `--data-dir=${data}`, `--base-port=${this.basePort}`];
-    this.process = start(['dev', ...options, ...settings.map((it) => `--set=${it}`)]);
+    // The harness stops the nodes and deletes their data when this process exits.
+    this.process = spawn('python3', ['-B', ...words], { stdio: ['ignore', 'pipe', 'inherit'] });
     this.exit = once(this.process, 'exit');
-    this.output = '';
-    this.process.stderr.on('data', (text) => {
-      this.output += text;
-    });
-    return new Promise((resolve, reject) => {
-      const fail = () => reject(new Error(`the cluster is not ready:\n${this.output}`));
-      setTimeout(fail, 2 * TIMEOUT_MS).unref();
-      createInterface(this.process.stdout).on('line', (line) => {
-        this.output += `${line}\n`;
-        const node = line.match(/^\s*(\d+)\s+(\d+)\s/);
-        if (node) this.pids[node[1] - 1] = Number(node[2]);
-        if (line.startsWith('ready')) resolve(true);
-      });
-      this.exit.then(() => resolve(false), reject);
-    });
+    const ready = once(createInterface(this.process.stdout), 'line');
+    const [line] = await Promise.race([ready, this.exit.then(() => [])]);
+    assert.ok(line, 'the cluster did not start');
+    const [, basePort, pids, directory] = line.match(/(\S+) (\S+) (.+)/);
+    this.basePort = Number(basePort);
+    this.pids = pids.split(',').map(Number);
+    this.directory = directory;
   }
 
   async stop() {

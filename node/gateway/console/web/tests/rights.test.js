@@ -54,7 +54,7 @@ async function visitAll(cluster, page) {
 
 /** Returns the denials in the audit log, which is part of the node's log. */
 function denials(cluster) {
-  const log = readFileSync(join(cluster.directory, String(cluster.basePort), 'node-1.log'), 'utf8');
+  const log = readFileSync(join(cluster.directory, 'data/node-1.log'), 'utf8');
   const entries = log.split('\n').filter((line) => line.includes('kontiki_audit'));
   assert.notDeepEqual(entries, []);
   return entries.filter((line) => line.includes('"ann"') && line.includes('denied'));
