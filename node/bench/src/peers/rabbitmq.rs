@@ -45,7 +45,8 @@ impl RabbitMq {
         children.start("epmd", &epmd, |command| {
             command.args(["-address", "127.0.0.1", "-port", &epmd_port.to_string()]);
         })?;
-        wait_until_listening(&mut children, "epmd", epmd_port).await?;
+        let connect = |port: u16| tokio::net::TcpStream::connect(("127.0.0.1", port));
+        children.process("epmd")?.wait_ready(READY_TIMEOUT, || connect(epmd_port)).await?;
         let cluster = std::process::id();
         let mut environments = Vec::new();
         for (index, node_ports) in ports.iter().enumerate() {
@@ -66,7 +67,7 @@ impl RabbitMq {
             environments.push(environment);
         }
         for (index, node_ports) in ports.iter().enumerate() {
-            let connect = || tokio::net::TcpStream::connect(("127.0.0.1", node_ports.client));
+            let connect = || connect(node_ports.client);
             children.process(&name(index))?.wait_ready(READY_TIMEOUT, connect).await?;
         }
         // A node accepts connections before the other nodes have joined, so wait for all of them.
