@@ -3,9 +3,13 @@
 use std::path::PathBuf;
 
 const SOURCE: &str = "src/encryption/environment.cc";
+// Reruns this script when the source changes. `rerun-if-changed` compares modification times, and
+// would rebuild all dependents in every new clone.
+const _: &str = include_str!("src/encryption/environment.cc");
 
 fn main() {
-    println!("cargo::rerun-if-changed={SOURCE}");
+    // Without any such line, cargo watches the modification times of the whole package.
+    println!("cargo::rerun-if-env-changed=CXX");
     let sys = std::env::var_os("DEP_ROCKSDB_CARGO_MANIFEST_DIR").map(PathBuf::from);
     let headers = sys.expect("librocksdb-sys names its directory").join("rocksdb/include");
     cc::Build::new()

@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_row_either_moves_or_stays() {
-        let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+        let directory = std::path::Path::new("src");
         let modules =
             std::fs::read_dir(directory.join("key")).unwrap().map(|it| it.unwrap().path());
         let mut defined = BTreeSet::new();

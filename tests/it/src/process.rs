@@ -46,8 +46,15 @@ pub fn own_binary() -> PathBuf {
 /// Returns the key file of all nodes, if the environment variable `TEST_ENCRYPTED` is set.
 #[must_use]
 pub fn key_file() -> Option<PathBuf> {
-    let path = || Path::new(env!("CARGO_MANIFEST_DIR")).join("test-only.key");
+    let path = || package_dir().join("test-only.key");
     std::env::var_os("TEST_ENCRYPTED").map(|_| path())
+}
+
+/// Returns the directory of this package, in which tests run. It is not compiled in, so that other
+/// clones can reuse the test programs.
+#[must_use]
+pub fn package_dir() -> PathBuf {
+    std::env::current_dir().expect("the working directory exists")
 }
 
 /// A node and its process, if it has been started.

@@ -28,7 +28,7 @@ struct Runbook {
 
 impl Runbook {
     fn open(page: &str, program: &Path) -> Self {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/runbooks").join(page);
+        let path = kontiki_it::process::package_dir().join("../../docs/runbooks").join(page);
         let text = fs::read_to_string(path).expect("the page exists");
         let parts = text.split("```console\n").skip(1);
         let blocks: Vec<String> =
@@ -151,7 +151,7 @@ pub fn take_data(cluster: Cluster) -> (ScratchDir, Vec<PathBuf>) {
 
 fn unpack_release(release: &str) -> ScratchDir {
     let directory = ScratchDir::new("release");
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("released");
+    let released = kontiki_it::process::package_dir().join("released");
     directory.unpack(&released.join(release).join("data.tar.gz"));
     directory
 }

@@ -2,7 +2,7 @@
 //! and settings still exist. `tests/it/released` has a directory for each release.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use kontiki_it::{Cluster, LaunchConfig, process, wait};
@@ -16,7 +16,7 @@ const RELEASES: [&str; 4] = ["e62d41a", "2a7ad36", "df33928", "efd938e"];
 const RELEASES_READ_HERE: [&str; 1] = ["e62d41a"];
 
 fn release_dir(release: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release)
+    kontiki_it::process::package_dir().join("released").join(release)
 }
 
 fn read_release_file(release: &str, file: &str) -> String {

@@ -16,7 +16,7 @@ use super::*;
 use crate::config::DialOptions;
 use crate::net::PeerDialer;
 
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
+const PATH: &str = "../../docs/reference/metrics.md";
 
 /// If this environment variable is set, the test regenerates `docs/reference/metrics.md`.
 const WRITE: &str = "KONTIKI_WRITE_METRICS";
