@@ -57,8 +57,8 @@ pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, inspection, requests};
 pub use kontiki_schemas as schemas;
 pub use kontiki_shards::{
-    Backoff, BatchGaps, Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error,
-    memory, options, trace, validation,
+    Backoff, BatchGaps, Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, boxed,
+    error, memory, options, trace, validation,
 };
 pub use kontiki_state::accounting;
 pub use kontiki_state::catalog::{

@@ -330,18 +330,20 @@ fn run_config_command(command: ConfigCommand, output: Output) -> Result<(), Fail
 fn version(output: Output) -> String {
     let features = kontiki_state::catalog::FeatureRange::THIS_RELEASE;
     let version = env!("CARGO_PKG_VERSION");
-    let profile = crate::profile::NAME;
+    let (profile, commit) = (crate::profile::NAME, crate::profile::commit());
     let (oldest, newest) = (features.oldest, features.newest);
     let (os, arch) = (std::env::consts::OS, std::env::consts::ARCH);
     match output {
         Output::Human => format!(
             "kontiki {version} ({profile} build, {os} {arch})\n\
-             feature levels {oldest} to {newest}\n"
+             feature levels {oldest} to {newest}\n\
+             commit {commit}\n"
         ),
         Output::Json => {
             let document = serde_json::json!({
                 "version": version,
                 "profile": profile,
+                "commit": commit,
                 "os": os,
                 "arch": arch,
                 "feature_level_oldest": oldest.0,

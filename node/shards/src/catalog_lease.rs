@@ -113,7 +113,7 @@ impl Node {
             return Ok(());
         }
         self.catalog.read(|catalog| catalog.cluster().map(drop)).ok_or_else(Error::not_ready)?;
-        Box::pin(self.catalog_barrier(deadline)).await
+        self.catalog_barrier(deadline).await
     }
 
     /// Keeps renewing the lease that lets this node trust its copy of the catalog. Never returns.

@@ -13,6 +13,7 @@ use kontiki_storage::id::{LogIndex, NodeId, ShardId};
 use tokio::time::Instant;
 
 use crate::backoff::Backoff;
+use crate::boxed;
 use crate::catalog_lease::LEASE;
 use crate::error::Error;
 use crate::node::Node;
@@ -27,6 +28,7 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 impl Node {
     /// Waits until no node can serve an outdated catalog: each has either applied all committed
     /// changes or stopped using its copy. Call this before acknowledging a catalog change.
+    #[boxed]
     pub async fn sync_catalog_all(&self) {
         // A node trusts its copy of the catalog only while it holds a lease. If the leader cannot
         // confirm that all nodes are up to date, wait until all current leases have expired.
@@ -57,6 +59,7 @@ impl Node {
 
     /// Waits until this node's catalog is as new as that of any reachable node, for at most
     /// `topics.visible_ms`.
+    #[boxed]
     pub async fn sync_catalog_local(&self) {
         let limit = self.visibility_deadline();
         let (newest, _) = self.newest_catalog(limit).await;
@@ -68,6 +71,7 @@ impl Node {
     ///
     /// # Errors
     /// No leader responded in time.
+    #[boxed]
     pub async fn catalog_barrier(&self, deadline: Instant) -> Result<(), Error> {
         tokio::select! {
             biased;
@@ -136,7 +140,7 @@ impl Node {
         let timeout_ms = u32::try_from(BARRIER_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
         let request = BarrierRequest { shard: ShardId::CATALOG.0, timeout_ms, ..request };
         let response = if leader == self.id {
-            tokio::time::timeout_at(limit, Box::pin(self.serve_barrier(request))).await.ok()?
+            tokio::time::timeout_at(limit, self.serve_barrier(request)).await.ok()?
         } else {
             // Renew the catalog lease over the connection that is reserved for control traffic,
             // where client requests cannot delay it.

@@ -9,6 +9,7 @@ use kontiki_state::{group, partition, queue, transaction};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
+use crate::boxed;
 use crate::error::{Error, Kind};
 use crate::moves::Followed;
 use crate::node::Node;
@@ -73,6 +74,7 @@ impl Node {
     ///
     /// # Errors
     /// The command is rejected, or the shard is unavailable.
+    #[boxed]
     pub async fn call_partitions(
         &self,
         shard: ShardId,
@@ -105,6 +107,7 @@ impl Node {
     ///
     /// # Errors
     /// The command is rejected, or the catalog is unavailable.
+    #[boxed]
     pub async fn call_catalog(
         &self,
         command: catalog::Command,
@@ -115,7 +118,7 @@ impl Node {
         // A client that is told "already exists" may use that topic or other resource through any
         // node next. So wait until all nodes know it.
         if reply.as_ref().is_err_and(|error| error.kind == Kind::Exists) {
-            Box::pin(self.sync_catalog_all()).await;
+            self.sync_catalog_all().await;
         }
         reply
     }
@@ -124,6 +127,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`call_catalog`](Self::call_catalog).
+    #[boxed]
     pub async fn call_catalog_with(
         &self,
         command: catalog::Command,
@@ -210,6 +214,7 @@ impl Node {
     ///
     /// # Errors
     /// The command is rejected, or the shard is unavailable.
+    #[boxed]
     pub async fn call_restore(
         &self,
         shard: ShardId,
@@ -231,6 +236,7 @@ impl Node {
     ///
     /// # Errors
     /// No leader responded in time.
+    #[boxed]
     pub async fn call_queue_ends(
         &self,
         shard: ShardId,
@@ -278,7 +284,7 @@ impl Node {
         let call = Followed { router: self.router.clone(), shard, command, payloads, options };
         async move {
             match call.router.outcome(shard, proposal, options).await? {
-                Err(moved @ Rejection::PartitionMoved { .. }) => Box::pin(call.repeat(moved)).await,
+                Err(moved @ Rejection::PartitionMoved { .. }) => call.repeat(moved).await,
                 outcome => outcome.map_err(Error::from),
             }
         }

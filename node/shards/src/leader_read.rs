@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 pub use self::damage::lost_messages;
 use crate::batch::STORED_LIMITS;
+use crate::boxed;
 use crate::error::{Code, Error, Kind};
 use crate::hub::PartitionWatch;
 use crate::node::Node;
@@ -124,6 +125,7 @@ impl ReadContext<'_> {
     }
 
     /// Takes the replica out of service as corrupt, and returns the error for the caller.
+    #[boxed]
     pub async fn fail_replica(&self, reason: &str) -> Error {
         self.replica.quarantine(reason).await;
         self.corruption_error(reason)

@@ -61,6 +61,8 @@ pub mod validator;
 mod wall_time;
 pub mod wire;
 
+pub use kontiki_boxed::boxed;
+
 pub use self::backoff::Backoff;
 pub use self::budget::{Budget, Share};
 pub use self::catalog::{CatalogCopy, PartitionLocation};

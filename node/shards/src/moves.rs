@@ -18,6 +18,7 @@ pub(crate) use self::appends::AppendOrder;
 pub use self::appends::{AppendRequest, PendingAppend};
 pub(crate) use self::changes::{ChangeTracker, ChangeTrackers};
 pub use self::changes::{ChangedKeys, Tracking};
+use crate::boxed;
 use crate::wire::{PeerRequest, Request, Response};
 use crate::{CatalogCopy, Error, Node, PartitionLocation, ProposeOptions, Router, Routing};
 
@@ -65,6 +66,7 @@ impl Node {
     }
 
     /// Pauses before a read that a move has refused is repeated. Returns whether to repeat it.
+    #[boxed]
     pub async fn await_move(&self, deadline: Instant) -> bool {
         let until = deadline.min(Instant::now() + RETRY_INTERVAL);
         drop(timeout_at(until, self.catalog.watch().changed()).await);
@@ -72,6 +74,7 @@ impl Node {
     }
 
     /// Like [`await_move`](Self::await_move), for commands, whose repeats cost more.
+    #[boxed]
     pub async fn await_decision(&self, partition: PartitionId, deadline: Instant) -> bool {
         self.catalog.await_decision(partition, deadline).await;
         Instant::now() < deadline && !self.is_stopping()
@@ -111,7 +114,7 @@ impl Node {
                     result => return result,
                 };
             let is_stale = self.shard_of(location.partition, shard) != shard;
-            if !is_stale && !Box::pin(self.await_move(deadline)).await {
+            if !is_stale && !self.await_move(deadline).await {
                 return Err(error);
             }
             shard = self.shard_of(location.partition, shard);
@@ -132,6 +135,7 @@ pub(crate) struct Followed {
 
 impl Followed {
     /// Repeats the command on the partition's current shard, after a move has refused it.
+    #[boxed]
     pub(crate) async fn repeat(mut self, mut refusal: Rejection) -> Result<shard::Reply, Error> {
         let partition = shard::Command::decode(&self.command)?.followed_partition();
         let Some(partition) = partition.filter(|_| self.options.routing == Routing::Forward) else {

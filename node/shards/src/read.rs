@@ -1,5 +1,6 @@
 //! Sends read requests to the leader of a shard, on whichever node.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use kontiki_raft::Shard;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
+use crate::boxed;
 use crate::error::Error;
 use crate::node::Node;
 use crate::route::{ProposeOptions, Retries, Routing};
@@ -81,6 +83,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`read`](Self::read).
+    #[boxed]
     pub async fn read_untyped(
         &self,
         shard: ShardId,
@@ -109,7 +112,7 @@ impl Node {
             quorum_deadline,
             ..ProposeOptions::applied_by(deadline).with_retries(retries)
         };
-        let read = Box::pin(self.router.read(shard, request, options, serve_here));
+        let read = pin!(self.router.read(shard, request, options, serve_here));
         let timed_out = |_| match retries {
             Retries::Safe => self.router.no_leader(shard),
             Retries::Unsafe => self.router.outcome_unknown(shard),

@@ -5,6 +5,7 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::backoff::Backoff;
+use crate::boxed;
 use crate::error::{Code, Error, Kind};
 use crate::node::Node;
 
@@ -82,6 +83,7 @@ impl Node {
     }
 
     /// Proposes a command to the catalog, with retries.
+    #[boxed]
     pub async fn propose_to_catalog(
         &self,
         command: catalog::Command,
@@ -100,6 +102,7 @@ impl Node {
     }
 
     /// Proposes an idempotent command to a partition, with retries.
+    #[boxed]
     pub async fn propose_to_partition(
         &self,
         shard: ShardId,

@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
+use crate::boxed;
 use crate::error::{Code, Error, Kind};
 use crate::node::Node;
 use crate::read::ReadOutput;
@@ -31,6 +32,7 @@ impl Node {
     }
 
     /// Handles a stream of forwarded proposals, submitting them in order.
+    #[boxed]
     pub async fn serve_proposals(
         self: Arc<Self>,
         mut requests: Streaming<ProposeRequest>,
@@ -87,6 +89,7 @@ impl Node {
 
     /// Confirms that the local replica leads the shard, and returns an index that the caller must
     /// apply to have every acknowledged change.
+    #[boxed]
     pub async fn serve_barrier(&self, request: BarrierRequest) -> BarrierResponse {
         match self.barrier(request).await {
             Ok(applied_index) => BarrierResponse { failure: None, applied_index },

@@ -70,12 +70,17 @@ pub(crate) struct Supervisor {
 }
 
 impl Supervisor {
-    /// Starts a task. It is neither boxed nor registered, because some start for each batch.
+    /// Starts a task. It is not registered, because some start for each batch.
     pub(crate) fn spawn(
         &self,
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
+        self.spawn_boxed(name, Box::pin(task))
+    }
+
+    /// Tokio generates hundreds of functions for each type of task, so all tasks have one type.
+    fn spawn_boxed(&self, name: &'static str, task: BoxFuture<'static, ()>) -> JoinHandle<()> {
         let supervisor = self.clone();
         tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |outcome| {
             outcome.unwrap_or_else(|panic| supervisor.report(name, &*panic));
@@ -102,7 +107,7 @@ impl Supervisor {
 pub fn spawn_for_request<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
-    tokio::spawn(task)
+    tokio::spawn(task.boxed())
 }
 
 /// Returns a task's output, or `None` if the task was aborted. Resumes its panic.

@@ -3,9 +3,8 @@
 //! The ports are below the kernel's ephemeral range, so that no outgoing connection can take a
 //! node's port while the node restarts.
 //!
-//! Test suites run concurrently, so the others have their own ranges: 10,000 for the Python
-//! package, 11,000 for the deployment, 12,000 for the console, 13,000 for the example, 14,000 for
-//! third-party clients, and 30,000 for released data.
+//! Test suites run concurrently, so the others have their own ranges: 10,000 and 30,000 for the
+//! Python harness, and 13,000 for the example.
 
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, UdpSocket};
 use std::sync::Mutex;

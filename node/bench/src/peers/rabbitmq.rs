@@ -68,7 +68,8 @@ impl RabbitMq {
         }
         for (index, node_ports) in ports.iter().enumerate() {
             let connect = || connect(node_ports.client);
-            children.process(&name(index))?.wait_ready(READY_TIMEOUT, connect).await?;
+            let ready = children.process(&name(index))?.wait_ready(READY_TIMEOUT, connect).await;
+            children.check().and(ready)?;
         }
         // A node accepts connections before the other nodes have joined, so wait for all of them.
         let output = tokio::process::Command::new(server.with_file_name("rabbitmqctl"))

@@ -117,7 +117,7 @@ impl Sample {
         let mut sample = Self::from_reports(at, join_all(pending).await);
         Box::pin(groups::count_backlogs(services, &mut sample)).await;
         if sample.reports.values().any(|report| report.has_transactions) {
-            let oldest = Box::pin(services.transactions.oldest(&NameFilter::all())).await;
+            let oldest = services.transactions.oldest(&NameFilter::all()).await;
             sample.transactions = oldest.unwrap_or_default();
         }
         sample

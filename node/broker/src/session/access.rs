@@ -6,8 +6,8 @@ use kontiki_access::{
     Decision, Kind, NewUser, QuotaChange, Right, Role, Rule, RuleRow, User, UserAccess, UserChange,
     format_rule,
 };
-use kontiki_shards::Error;
 use kontiki_shards::options::bounds;
+use kontiki_shards::{Error, boxed};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -28,6 +28,7 @@ impl Session {
     ///
     /// # Errors
     /// The name, a role or the password is invalid, the user exists, or the catalog is unavailable.
+    #[boxed]
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
         let detail = || format!("roles={:?} quota={:?}", new.roles, new.quota);
         let mut call = self.caller.start_with(Verb::CreateUser, &new.name, detail)?;
@@ -42,6 +43,7 @@ impl Session {
     ///
     /// # Errors
     /// The user does not exist, a role or the password is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_user(&self, change: UserChange) -> Result<(), Error> {
         let UserChange { name, roles, disabled, quota, .. } = &change;
         let client = &self.caller.client;
@@ -63,6 +65,7 @@ impl Session {
     ///
     /// # Errors
     /// The user does not exist, a limit is out of range, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
         let call =
             self.caller.start_with(Verb::AlterUser, &name, || format!("quota={change:?}"))?;
@@ -74,6 +77,7 @@ impl Session {
     ///
     /// # Errors
     /// The user does not exist, the hash is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
         let detail = || "password=imported".to_owned();
         let call = self.caller.start_with(Verb::AlterUser, &name, detail)?;
@@ -90,6 +94,7 @@ impl Session {
     ///
     /// # Errors
     /// The user does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
         let call = self.caller.start(Verb::DeleteUser, &name)?;
         let result = self.caller.auth.delete_user(name).await;
@@ -144,6 +149,7 @@ impl Session {
     ///
     /// # Errors
     /// The user does not exist or has the maximum number of keys, or the catalog is unavailable.
+    #[boxed]
     pub async fn create_access_key(&self, user: String) -> Result<(String, String), Error> {
         let call = self.caller.start(Verb::CreateAccessKey, &user)?;
         let mut call = call.ensure(self.caller.client.may_create_credentials(&user))?;
@@ -158,6 +164,7 @@ impl Session {
     ///
     /// # Errors
     /// The user or key does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_access_key(&self, user: String, id: String) -> Result<(), Error> {
         let detail = || format!("key={id:?}");
         let call = self.caller.start_with(Verb::DeleteAccessKey, &user, detail)?;
@@ -169,6 +176,7 @@ impl Session {
     ///
     /// # Errors
     /// The name is invalid, the role exists, or the catalog is unavailable.
+    #[boxed]
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
         let call = self.caller.start(Verb::CreateRole, &name)?;
         let result = self.caller.auth.create_role(name).await;
@@ -179,6 +187,7 @@ impl Session {
     ///
     /// # Errors
     /// The role does not exist or is still assigned, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_role(&self, name: String) -> Result<(), Error> {
         let call = self.caller.start(Verb::DeleteRole, &name)?;
         let result = self.caller.auth.delete_role(name).await;
@@ -198,6 +207,7 @@ impl Session {
     ///
     /// # Errors
     /// The role does not exist, a name is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
         let detail = || format_rule(&rule);
         let mut call = self.caller.start_with(Verb::AddRule, "", detail)?;
@@ -212,6 +222,7 @@ impl Session {
     ///
     /// # Errors
     /// The rule does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
         let detail = || self.caller.auth.format_stored_rule(number).unwrap_or_default();
         let call = self.caller.start_with(Verb::DeleteRule, &number.to_string(), detail)?;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use kontiki_access::{Kind, Right, Scope};
 use kontiki_cluster::ClusterDescription;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 
 use crate::activity::{Activity, SubscriptionActivity, VisibleActivity};
 use crate::counters::Verb;
@@ -29,6 +29,7 @@ impl Session {
     ///
     /// # Errors
     /// The client exceeds its request rate limit.
+    #[boxed]
     pub async fn activity(&self) -> Result<VisibleActivity, Error> {
         let admitted = self.caller.admit();
         self.caller.finish(Verb::Activity, admitted)?;

@@ -8,7 +8,7 @@ use kontiki_cluster::backup::{
     BackupContents, BackupId, BackupInfo, BackupPartStream, KnownRange, Progress, RestoreStatus,
     Row, Standby,
 };
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::catalog::backup::{has_secrets, is_access_row};
 use kontiki_storage::id::{NodeId, ShardId};
@@ -21,9 +21,10 @@ impl Session {
     ///
     /// # Errors
     /// The copies could not be taken before the deadline.
+    #[boxed]
     pub async fn begin_backup(&self) -> Result<BackupInfo, Error> {
         let call = self.caller.start(Verb::BeginBackup, "")?;
-        let result = Box::pin(self.services.backups.begin()).await;
+        let result = self.services.backups.begin().await;
         call.finish(result)
     }
 
@@ -31,6 +32,7 @@ impl Session {
     ///
     /// # Errors
     /// A node no longer has its copies.
+    #[boxed]
     pub async fn keep_backup(&self, backup: BackupId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let call = self.caller.start(Verb::KeepBackup, "")?;
         let result = self.services.backups.keep(backup, nodes).await;
@@ -41,6 +43,7 @@ impl Session {
     ///
     /// # Errors
     /// The node has no such copy, or is unreachable.
+    #[boxed]
     pub async fn read_backup(
         &self,
         backup: BackupId,
@@ -55,6 +58,7 @@ impl Session {
     ///
     /// # Errors
     /// The ranges are invalid, or the node has no such copy or is unreachable.
+    #[boxed]
     pub async fn read_backup_changes(
         &self,
         backup: BackupId,
@@ -72,6 +76,7 @@ impl Session {
     ///
     /// # Errors
     /// The connection is not encrypted, or the node has no such copy or is unreachable.
+    #[boxed]
     pub async fn read_backup_secrets(
         &self,
         backup: BackupId,
@@ -92,6 +97,7 @@ impl Session {
     ///
     /// # Errors
     /// The client lacks permission to take backups.
+    #[boxed]
     pub async fn end_backup(&self, backup: BackupId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let call = self.caller.start(Verb::EndBackup, "")?;
         self.services.backups.end(backup, nodes).await;
@@ -102,10 +108,11 @@ impl Session {
     ///
     /// # Errors
     /// The feature level is too low, the time is not positive, or the catalog is unavailable.
+    #[boxed]
     pub async fn record_backup(&self, time_ms: i64) -> Result<(), Error> {
         let detail = || format!("time_ms={time_ms}");
         let call = self.caller.start_with(Verb::RecordBackup, "", detail)?;
-        let result = Box::pin(self.services.backups.record(time_ms)).await;
+        let result = self.services.backups.record(time_ms).await;
         call.finish(result)
     }
 
@@ -113,13 +120,14 @@ impl Session {
     ///
     /// # Errors
     /// The cluster was already used or is incompatible with the backup, or a shard is unavailable.
+    #[boxed]
     pub async fn begin_restore(
         &self,
         contents: BackupContents,
     ) -> Result<BTreeMap<ShardId, RestoreStatus>, Error> {
         let detail = || format!("backup={}", contents.backup);
         let call = self.caller.start_with(Verb::BeginRestore, "", detail)?;
-        let result = Box::pin(self.services.backups.begin_restore(contents)).await;
+        let result = self.services.backups.begin_restore(contents).await;
         call.finish(result)
     }
 
@@ -127,6 +135,7 @@ impl Session {
     ///
     /// # Errors
     /// The checksum does not match, the part is out of order, or the shard is unavailable.
+    #[boxed]
     pub async fn restore_part(
         &self,
         backup: BackupId,
@@ -142,7 +151,7 @@ impl Session {
             let permitted = self.caller.authorize_for(verb, Right::Alter, kind, "");
             call = call.ensure(permitted)?;
         }
-        let result = Box::pin(self.services.backups.restore_part(backup, part, rows, crc)).await;
+        let result = self.services.backups.restore_part(backup, part, rows, crc).await;
         call.finish(result)
     }
 
@@ -150,6 +159,7 @@ impl Session {
     ///
     /// # Errors
     /// Parts are missing, or a shard is unavailable.
+    #[boxed]
     pub async fn finish_restore(
         &self,
         backup: BackupId,
@@ -157,7 +167,7 @@ impl Session {
     ) -> Result<(), Error> {
         let detail = || format!("backup={backup}");
         let call = self.caller.start_with(Verb::FinishRestore, "", detail)?;
-        let result = Box::pin(self.services.backups.finish_restore(backup, parts)).await;
+        let result = self.services.backups.finish_restore(backup, parts).await;
         call.finish(result)
     }
 
@@ -165,15 +175,17 @@ impl Session {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn describe_standby(&self) -> Result<Option<Progress>, Error> {
         let call = self.caller.start(Verb::DescribeStandby, "")?;
-        call.finish(Box::pin(self.services.backups.describe_standby()).await)
+        call.finish(self.services.backups.describe_standby().await)
     }
 
     /// Begins or resumes applying a backup to this standby. Returns each shard's progress.
     ///
     /// # Errors
     /// The cluster cannot follow this backup, or a shard is unavailable.
+    #[boxed]
     pub async fn follow_backup(
         &self,
         backup: BackupId,
@@ -183,7 +195,7 @@ impl Session {
         let detail = || format!("backup={backup} time_ms={}", standby.time_ms);
         let call = self.caller.start_with(Verb::FollowBackup, "", detail)?;
         let follow = self.services.backups.follow_backup(backup, standby, feature_level);
-        call.finish(Box::pin(follow).await)
+        call.finish(follow.await)
     }
 
     /// Makes a key range of a standby's shard equal to the rows of a part.
@@ -191,6 +203,7 @@ impl Session {
     /// # Errors
     /// The checksum does not match, the part is out of order, the shard is unavailable, or the rows
     /// have secrets and the connection is not encrypted.
+    #[boxed]
     pub async fn replace_range(
         &self,
         backup: BackupId,
@@ -207,13 +220,14 @@ impl Session {
             call = call.ensure(require_tls(has_secrets, is_encrypted))?;
         }
         let replace = self.services.backups.replace_range(backup, part, range, (rows, crc));
-        call.finish(Box::pin(replace).await)
+        call.finish(replace.await)
     }
 
     /// Records that this standby has all parts of its backup.
     ///
     /// # Errors
     /// Parts are missing, or a shard is unavailable.
+    #[boxed]
     pub async fn complete_backup(
         &self,
         backup: BackupId,
@@ -221,7 +235,7 @@ impl Session {
     ) -> Result<(), Error> {
         let call =
             self.caller.start_with(Verb::CompleteBackup, "", || format!("backup={backup}"))?;
-        call.finish(Box::pin(self.services.backups.complete_backup(backup, parts)).await)
+        call.finish(self.services.backups.complete_backup(backup, parts).await)
     }
 }
 

@@ -34,7 +34,10 @@ impl Caller {
     /// Counts a completed request in the metrics. Use it for requests that cannot hold a [`Call`],
     /// because that would borrow their session for too long.
     pub(super) fn count(&self, verb: Verb, failure: Option<&Error>) {
-        debug_assert!(verb.changed_kind().is_none(), "{verb:?} must end through its audited call");
+        // `make test` has no debug assertions.
+        if cfg!(any(test, debug_assertions)) {
+            assert!(verb.changed_kind().is_none(), "{verb:?} must end through its audited call");
+        }
         self.record_outcome(verb, failure);
     }
 

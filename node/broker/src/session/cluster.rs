@@ -8,7 +8,7 @@ use kontiki_access::{Kind, Right};
 use kontiki_cluster::{
     AddShards, AddedShards, ClusterDescription, DiskSpace, Rebalance, ReplicaState,
 };
-use kontiki_shards::{Error, Options};
+use kontiki_shards::{Error, Options, boxed};
 use kontiki_state::catalog::{AutopilotMode, ReplicaOrder, ReplicaOrders};
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_topics::LocalTopicSize;
@@ -21,6 +21,7 @@ impl Session {
     ///
     /// # Errors
     /// The client lacks permission to describe the cluster.
+    #[boxed]
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
         let call = self.caller.start(Verb::DescribeCluster, "")?;
         let mut described = self.cluster.describe().await;
@@ -77,6 +78,7 @@ impl Session {
     ///
     /// # Errors
     /// The client lacks permission to describe the cluster.
+    #[boxed]
     pub async fn describe_storage(
         &self,
     ) -> Result<(Vec<LocalTopicSize>, Option<DiskSpace>), Error> {
@@ -92,6 +94,7 @@ impl Session {
     ///
     /// # Errors
     /// The node is unreachable or belongs to another cluster, or the catalog is unavailable.
+    #[boxed]
     pub async fn add_node(&self, node: NodeId, peer_address: &str) -> Result<(), Error> {
         let detail = || format!("node={} peer_address={peer_address:?}", node.0);
         let call = self.caller.start_with(Verb::AddNode, "", detail)?;
@@ -103,6 +106,7 @@ impl Session {
     ///
     /// # Errors
     /// The node does not exist, too few nodes would remain, or the catalog is unavailable.
+    #[boxed]
     pub async fn remove_node(&self, node: NodeId) -> Result<usize, Error> {
         let detail = || format!("node={}", node.0);
         let call = self.caller.start_with(Verb::RemoveNode, "", detail)?;
@@ -114,6 +118,7 @@ impl Session {
     ///
     /// # Errors
     /// The node does not exist or has already left, or the catalog is unavailable.
+    #[boxed]
     pub async fn keep_node(&self, node: NodeId) -> Result<(), Error> {
         let detail = || format!("node={}", node.0);
         let call = self.caller.start_with(Verb::KeepNode, "", detail)?;
@@ -125,6 +130,7 @@ impl Session {
     ///
     /// # Errors
     /// The shard or a node does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn move_shard(&self, shard: ShardId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let detail = || format!("shard={} nodes={nodes:?}", shard.0);
         let call = self.caller.start_with(Verb::MoveShard, "", detail)?;
@@ -136,10 +142,11 @@ impl Session {
     ///
     /// # Errors
     /// As [`move_shard`](Self::move_shard).
+    #[boxed]
     pub async fn reassign_shard(&self, shard: ShardId, order: ReplicaOrder) -> Result<(), Error> {
         let detail = || format!("shard={} nodes={:?}", shard.0, order.nodes);
         let call = self.caller.start_with(Verb::MoveShard, "", detail)?;
-        let result = Box::pin(self.cluster.reassign_shard(shard, order)).await;
+        let result = self.cluster.reassign_shard(shard, order).await;
         call.finish(result)
     }
 
@@ -153,6 +160,7 @@ impl Session {
     ///
     /// # Errors
     /// The shard does not exist, or the node has no replica of it or does not respond.
+    #[boxed]
     pub async fn transfer_leadership(&self, shard: ShardId, to: NodeId) -> Result<(), Error> {
         let detail = || format!("shard={} node={}", shard.0, to.0);
         let call = self.caller.start_with(Verb::TransferLeadership, "", detail)?;
@@ -165,6 +173,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`add_shards_with`](Self::add_shards_with).
+    #[boxed]
     pub async fn add_shards(&self, total: u32) -> Result<u32, Error> {
         Ok(self.add_shards_with(AddShards { total, ..AddShards::default() }).await?.total)
     }
@@ -174,11 +183,12 @@ impl Session {
     /// # Errors
     /// The number is out of range, the feature level is too low, nodes or the catalog are
     /// unavailable, or the shards do not start in time.
+    #[boxed]
     pub async fn add_shards_with(&self, request: AddShards) -> Result<AddedShards, Error> {
         let AddShards { total, per_node, dry_run } = request;
         let detail = || format!("total={total} per_node={per_node} dry_run={dry_run}");
         let call = self.caller.start_with(Verb::AddShards, "", detail)?;
-        let result = Box::pin(self.cluster.add_shards(request)).await;
+        let result = self.cluster.add_shards(request).await;
         call.finish(result)
     }
 
@@ -186,6 +196,7 @@ impl Session {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn rebalance(&self, dry_run: bool) -> Result<Rebalance, Error> {
         let detail = || format!("dry_run={dry_run}");
         let call = self.caller.start_with(Verb::Rebalance, "", detail)?;
@@ -197,10 +208,11 @@ impl Session {
     ///
     /// # Errors
     /// The feature level is too low, or the catalog is unavailable.
+    #[boxed]
     pub async fn set_autopilot(&self, mode: AutopilotMode) -> Result<(), Error> {
         let detail = || format!("mode={}", mode.name());
         let call = self.caller.start_with(Verb::SetAutopilot, "", detail)?;
-        let result = Box::pin(self.cluster.set_autopilot(mode)).await;
+        let result = self.cluster.set_autopilot(mode).await;
         call.finish(result)
     }
 
@@ -208,6 +220,7 @@ impl Session {
     ///
     /// # Errors
     /// A node does not support the level, or the catalog is unavailable.
+    #[boxed]
     pub async fn raise_feature_level(&self, level: Option<u32>) -> Result<u32, Error> {
         let detail = || level.map(|level| format!("level={level}")).unwrap_or_default();
         let call = self.caller.start_with(Verb::RaiseFeatureLevel, "", detail)?;

@@ -1,7 +1,7 @@
 //! The client connections of all nodes.
 
 use kontiki_proto::node::CloseConnectionRequest;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_storage::id::NodeId;
 
 use crate::connections::{ConnectionList, ConnectionQuery};
@@ -24,6 +24,7 @@ impl Session {
     ///
     /// # Errors
     /// The client exceeds its request rate limit, or its permissions may be out of date.
+    #[boxed]
     pub async fn list_connections(
         &self,
         mut query: ConnectionQuery,
@@ -52,6 +53,7 @@ impl Session {
     ///
     /// # Errors
     /// The client may not alter the cluster, or the node is unknown or does not respond.
+    #[boxed]
     pub async fn close_connection(&self, node: u32, id: u64, address: &str) -> Result<bool, Error> {
         let detail = || format!("node={node} id={id}");
         let call = self.caller.start_with(Verb::CloseConnection, address, detail)?;

@@ -5,7 +5,7 @@ use kontiki_schemas::Selector;
 use kontiki_schemas::reading::{Target, ValueReader};
 use kontiki_schemas::writing::{DestinationSchema, Part};
 use kontiki_shards::filters::ScanFilter;
-use kontiki_shards::{Error, NameFilter};
+use kontiki_shards::{Error, NameFilter, boxed};
 use kontiki_state::filter::FilterText;
 use kontiki_state::queue::RedriveUser;
 
@@ -19,6 +19,7 @@ impl Session {
     ///
     /// # Errors
     /// The target's subject does not exist, or the client may not read it.
+    #[boxed]
     pub async fn value_reader(
         &self,
         target: Option<Target>,
@@ -87,7 +88,7 @@ impl Session {
     ) -> Result<Vec<u8>, Error> {
         let call = self.caller.start(Verb::GetSchemaVersion, &schema.subject)?;
         let encoded = self.services.schemas.encode(schema.clone(), json.to_vec(), message);
-        call.finish(Box::pin(encoded).await)
+        call.finish(encoded.await)
     }
 
     /// Updates a reader with the current registry and the client's current permissions. See

@@ -20,7 +20,7 @@ impl Session {
             self.caller.audit_denial(Verb::ReadDefinitions.name(), "cluster", "");
             self.denied(format_args!("export or apply definitions: use the role administrator"))
         }))?;
-        let current = Box::pin(self.catalog_barrier()).await;
+        let current = self.catalog_barrier().await;
         call.finish(current.map(|()| self.services.node.catalog.read(read)))
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kontiki_access::Kind;
 use kontiki_queues::Receive;
-use kontiki_shards::{Code, Error, Kind as ErrorKind};
+use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
 use tokio::time::{Instant, sleep};
 
 use crate::activity::VisibleActivity;
@@ -22,6 +22,7 @@ impl Session {
     ///
     /// # Errors
     /// The query is invalid or names no visible object, or the client exceeds its rate limit.
+    #[boxed]
     pub async fn diagnose(&self, query: &Query<'_>) -> Result<Diagnosis, Error> {
         let call = self.caller.start(Verb::Diagnose, "")?;
         if !(1..=LIMIT_MAX).contains(&query.limit) {
@@ -66,6 +67,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or the client may not describe it.
+    #[boxed]
     pub async fn queue_consumers(&self, queue: &str) -> Result<Vec<ClientInfo>, Error> {
         let call = self.caller.start(Verb::DescribeQueue, queue)?;
         let call = call.ensure(self.services.queues.queue(queue).map(drop))?;

@@ -9,7 +9,7 @@ use kontiki_events::request::{
     Append, AppendOutcome, Expected, LimitChanges, Page, Poll, Polled, Read, StreamRow, Writer,
 };
 use kontiki_events::{conflict_error, has_rules, limits_in, store_name};
-use kontiki_shards::{Code, Error, Kind as ErrorKind};
+use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
 
@@ -27,9 +27,10 @@ impl Session {
     ///
     /// # Errors
     /// The name is invalid or belongs to another topic, or the catalog is unavailable.
+    #[boxed]
     pub async fn create_event_store(&self, store: &str) -> Result<(), Error> {
         let call = self.caller.start(Verb::CreateEventStore, store_name(store))?;
-        let result = Box::pin(self.services.events.create_store(store)).await;
+        let result = self.services.events.create_store(store).await;
         call.finish(result)
     }
 
@@ -53,7 +54,7 @@ impl Session {
     /// The store does not exist, or the catalog is unavailable.
     pub async fn event_store_leader(&self, store: &str) -> Result<Option<NodeId>, Error> {
         let call = self.caller.start(Verb::DescribeTopic, store_name(store))?;
-        let located = Box::pin(self.services.events.locate(store)).await;
+        let located = self.services.events.locate(store).await;
         call.finish(located.map(|location| self.services.node.router.leader(location.shard)))
     }
 
@@ -86,7 +87,7 @@ impl Session {
             |it: &Append| (it.events.len(), it.events.iter().map(traffic_bytes).sum::<u64>());
         let sizes: Vec<_> = appends.iter().map(size).collect();
         let span = spans::append(self.caller.protocol, store, &appends);
-        let mut results = Box::pin(self.services.events.append(store, appends)).await;
+        let mut results = self.services.events.append(store, appends).await;
         span.finish(first_failure(&results));
         let (mut count, mut bytes) = (0_usize, 0_u64);
         for (result, size) in results.iter().flatten().zip(sizes) {
@@ -119,6 +120,7 @@ impl Session {
     /// # Errors
     /// The name is invalid, the stream is tombstoned, or the store does not exist or is
     /// unavailable.
+    #[boxed]
     pub async fn alter_stream(
         &self,
         store: &str,
@@ -129,8 +131,7 @@ impl Session {
         let call =
             self.start_stream_change(Verb::AlterStream, store_name(store), stream, detail)?;
         let writer = self.stream_writer();
-        let result =
-            Box::pin(self.services.events.alter_stream(store, stream, changes, writer)).await;
+        let result = self.services.events.alter_stream(store, stream, changes, writer).await;
         call.finish(result)
     }
 
@@ -138,6 +139,7 @@ impl Session {
     ///
     /// # Errors
     /// The name is invalid, or the store does not exist or is unavailable.
+    #[boxed]
     pub async fn delete_stream(
         &self,
         store: &str,
@@ -150,7 +152,7 @@ impl Session {
             self.start_stream_change(Verb::DeleteStream, store_name(store), stream, detail)?;
         let (events, writer) = (&self.services.events, self.stream_writer());
         let deleted = events.delete_stream(store, stream, expected, is_permanent, writer);
-        let result = Box::pin(deleted).await;
+        let result = deleted.await;
         let _ = call.finish(outcome(&result));
         result
     }
@@ -162,7 +164,7 @@ impl Session {
     pub async fn read_events(&self, store: &str, read: Read) -> Result<Page, Error> {
         let store = store_name(store);
         let call = self.caller.start(Verb::ReadEvents, store)?;
-        let result = Box::pin(self.services.events.read(store, read)).await;
+        let result = self.services.events.read(store, read).await;
         call.finish(result.inspect(|page| self.count_read(store, &page.events)))
     }
 
@@ -181,7 +183,7 @@ impl Session {
     /// # Errors
     /// As [`read_events`](Self::read_events); also if the client loses access before the poll ends.
     pub async fn poll_events(&self, store: &str, poll: Poll) -> Result<Polled, Error> {
-        let result = Box::pin(self.poll_while_permitted(store_name(store), poll)).await;
+        let result = self.poll_while_permitted(store_name(store), poll).await;
         self.caller.finish(Verb::PollEvents, result)
     }
 
@@ -189,9 +191,10 @@ impl Session {
     ///
     /// # Errors
     /// The name is invalid, or the store does not exist or is unavailable.
+    #[boxed]
     pub async fn describe_stream(&self, store: &str, stream: &str) -> Result<StreamRow, Error> {
         let call = self.caller.start(Verb::DescribeStream, store_name(store))?;
-        let result = Box::pin(self.services.events.describe_stream(store, stream)).await;
+        let result = self.services.events.describe_stream(store, stream).await;
         call.finish(result)
     }
 
@@ -264,6 +267,7 @@ impl Session {
         caller.authorize_verb(verb, store)
     }
 
+    #[boxed]
     async fn poll_while_permitted(&self, store: &str, poll: Poll) -> Result<Polled, Error> {
         self.caller.authorize_verb(Verb::PollEvents, store)?;
         let permits = |client: &Client| client.allowed(Right::Read, Kind::Topic, store);

@@ -7,7 +7,7 @@ use kontiki_queues::exchanges::{
     self, AlterExchange, BindingInfo, BindingQuery, BindingSpec, BindingTarget, CreateExchange,
     Description, Exchange, Labels, Publication, Publish, PublishOutcome, Subscriber, sns,
 };
-use kontiki_shards::{Error, Node};
+use kontiki_shards::{Error, Node, boxed};
 use kontiki_state::catalog::host;
 
 use crate::counters::Verb;
@@ -23,6 +23,7 @@ impl Session {
     ///
     /// # Errors
     /// Invalid arguments, a conflicting exchange, an exceeded limit, or an unavailable catalog.
+    #[boxed]
     pub async fn create_exchange(&self, create: CreateExchange) -> Result<bool, Error> {
         let alternate = create.alternate.clone();
         self.declare_exchange(create, alternate.as_deref()).await
@@ -34,6 +35,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::create_exchange`].
+    #[boxed]
     pub async fn declare_exchange(
         &self,
         create: CreateExchange,
@@ -46,7 +48,7 @@ impl Session {
             call.ensure(self.check_route(verb, source, requested.map(Destination::exchange)))?;
         let call = call.ensure(self.check_labels(create.labels.keys().map(String::as_str)))?;
         let call = call.ensure(refuse_placeholder("alternate", requested))?;
-        let result = Box::pin(self.services.queues.create_exchange(create)).await;
+        let result = self.services.queues.create_exchange(create).await;
         call.finish(result)
     }
 
@@ -54,6 +56,7 @@ impl Session {
     ///
     /// # Errors
     /// The exchange does not exist, a value is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_exchange(&self, mut alter: AlterExchange) -> Result<(), Error> {
         let (verb, named) = (Verb::AlterExchange, alter.alternate.as_deref());
         let call = self.caller.start_with(verb, &alter.name, || alternate(named))?;
@@ -77,6 +80,7 @@ impl Session {
     /// # Errors
     /// The exchange does not exist, a label is not as expected (a conflict), the labels are too
     /// large, or the catalog is unavailable.
+    #[boxed]
     pub async fn label_exchange(
         &self,
         name: &str,
@@ -104,6 +108,7 @@ impl Session {
     ///
     /// # Errors
     /// The exchange does not exist or is in use, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<u64, Error> {
         let call = self.caller.start(Verb::DeleteExchange, name)?;
         let result = self.services.queues.delete_exchange(name, if_unused).await;
@@ -114,6 +119,7 @@ impl Session {
     ///
     /// # Errors
     /// The exchange does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn describe_exchange(&self, name: &str) -> Result<Description, Error> {
         let call = self.caller.start(Verb::DescribeExchange, name)?;
         let mut found = call.finish(self.services.queues.describe_exchange(name).await)?;
@@ -143,6 +149,7 @@ impl Session {
     ///
     /// # Errors
     /// An unknown exchange or queue, invalid arguments, a limit, or an unavailable catalog.
+    #[boxed]
     pub async fn bind(&self, binding: BindingSpec) -> Result<bool, Error> {
         let call = self.start_bind(Verb::Bind, &binding)?;
         // Any protocol can set the argument that names an SNS subscription's dead-letter queue.
@@ -158,14 +165,16 @@ impl Session {
     /// # Errors
     /// The exchange or queue does not exist, several bindings have this redacted form, or the
     /// catalog is unavailable.
+    #[boxed]
     pub async fn unbind(&self, binding: BindingSpec) -> Result<bool, Error> {
-        Box::pin(self.unbind_with_id(binding, None)).await
+        self.unbind_with_id(binding, None).await
     }
 
     /// Like [`Session::unbind`]. `id` selects one of the bindings with the same redacted form.
     ///
     /// # Errors
     /// As [`Session::unbind`].
+    #[boxed]
     pub async fn unbind_with_id(
         &self,
         mut binding: BindingSpec,

@@ -7,7 +7,7 @@
 use kontiki_access::{Kind, Right};
 use kontiki_events::visibility::{EventKey, Visibilities};
 use kontiki_log::subscriptions::NewSubscription;
-use kontiki_shards::{Error, validation};
+use kontiki_shards::{Error, boxed, validation};
 use kontiki_transactions::feeds::{CreateFeed, FeedInfo, FeedOwner, FeedPartition, NewFeed};
 
 use crate::counters::Verb;
@@ -21,13 +21,14 @@ impl Session {
     /// # Errors
     /// A permission is missing, the name is in use, the queue does not exist, or an argument is
     /// invalid.
+    #[boxed]
     pub async fn create_feed(&self, create: CreateFeed) -> Result<(), Error> {
         let (subscription, queue) = (&create.subscription, &create.queue);
         let detail = || format!("pattern={:?} queue={queue:?}", subscription.pattern);
         let call = self.caller.start_with(Verb::CreateFeed, &subscription.name, detail)?;
         let checked = self.check_feed_queue(&subscription.name, queue);
         let result = match checked.and_then(|()| self.check_feed_pattern(subscription)) {
-            Ok(owner) => Box::pin(self.services.feeds.create(create, owner)).await,
+            Ok(owner) => self.services.feeds.create(create, owner).await,
             Err(error) => Err(error),
         };
         call.finish(result)
@@ -38,6 +39,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`create_feed`](Self::create_feed), or the client is not an administrator.
+    #[boxed]
     pub async fn create_feed_for(
         &self,
         create: CreateFeed,
@@ -51,7 +53,7 @@ impl Session {
         };
         let call = self.caller.start_with(Verb::CreateFeed, name, detail)?;
         let result = if self.client().may_do_everything() {
-            Box::pin(self.services.feeds.create(create, owner)).await
+            self.services.feeds.create(create, owner).await
         } else {
             Err(self.denied(format_args!("choose the owner of a feed: use the role administrator")))
         };
@@ -63,13 +65,14 @@ impl Session {
     /// # Errors
     /// As [`create_feed`](Self::create_feed). The kind is [`Exists`](crate::Kind::Exists) if the
     /// name is in use.
+    #[boxed]
     pub async fn create_topic_feed(&self, feed: NewFeed) -> Result<(), Error> {
         let (verb, NewFeed { name, topic, queue, .. }) = (Verb::CreateFeed, &feed);
         let detail = || format!("topic={topic:?} queue={queue:?}");
         let call = self.caller.start_with(verb, name, detail)?;
         let call = call.ensure(self.check_feed_queue(name, queue))?;
         let call = call.ensure(self.caller.authorize_for(verb, Right::Read, Kind::Topic, topic))?;
-        let result = Box::pin(self.services.feeds.create_for_topic(feed)).await;
+        let result = self.services.feeds.create_for_topic(feed).await;
         call.finish(result)
     }
 
@@ -77,9 +80,10 @@ impl Session {
     ///
     /// # Errors
     /// The feed does not exist, the label is too long, or the catalog is unavailable.
+    #[boxed]
     pub async fn set_feed_label(&self, name: &str, label: String) -> Result<(), Error> {
         let call = self.caller.start(Verb::SetFeedLabel, name)?;
-        let result = Box::pin(self.services.feeds.set_label(name, label)).await;
+        let result = self.services.feeds.set_label(name, label).await;
         call.finish(result)
     }
 
@@ -87,6 +91,7 @@ impl Session {
     ///
     /// # Errors
     /// The feed does not exist, it is not paused at this record, or a shard is unavailable.
+    #[boxed]
     pub async fn skip_feed_record(
         &self,
         name: &str,
@@ -96,7 +101,7 @@ impl Session {
     ) -> Result<(), Error> {
         let detail = || format!("topic={topic:?} partition={partition} offset={offset}");
         let call = self.caller.start_with(Verb::SkipFeedRecord, name, detail)?;
-        let result = Box::pin(self.services.feeds.skip(name, topic, partition, offset)).await;
+        let result = self.services.feeds.skip(name, topic, partition, offset).await;
         call.finish(result)
     }
 
@@ -104,6 +109,7 @@ impl Session {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn list_feeds(&self, name_prefix: &str) -> Result<Vec<FeedInfo>, Error> {
         let call = self.caller.start(Verb::ListFeeds, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Subscription]);
@@ -115,9 +121,10 @@ impl Session {
     ///
     /// # Errors
     /// The feed does not exist, or the catalog or all of its partitions are unavailable.
+    #[boxed]
     pub async fn describe_feed(&self, name: &str) -> Result<(FeedInfo, Vec<FeedPartition>), Error> {
         let call = self.caller.start(Verb::DescribeFeed, name)?;
-        let described = Box::pin(self.services.feeds.describe(name)).await;
+        let described = self.services.feeds.describe(name).await;
         let (mut feed, mut partitions) = call.finish(described)?;
         partitions.retain(|one| self.caller.may_see(Kind::Topic, &one.topic));
         self.redact_pattern(&mut feed.pattern);
@@ -142,7 +149,7 @@ impl Session {
         keys: &[EventKey],
     ) -> Result<Visibilities, Error> {
         self.caller.authorize_verb(Verb::PollEvents, store)?;
-        Box::pin(self.services.events.visibility(store, keys)).await
+        self.services.events.visibility(store, keys).await
     }
 
     fn check_feed_queue(&self, name: &str, queue: &str) -> Result<(), Error> {

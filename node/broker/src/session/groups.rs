@@ -10,7 +10,7 @@ use kontiki_groups::coordinator::{
 };
 use kontiki_groups::membership::{Join, Membership};
 use kontiki_groups::offsets::{Lag, Offset, Position};
-use kontiki_shards::{Error, Kind as ErrorKind, Routing};
+use kontiki_shards::{Error, Kind as ErrorKind, Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
 
@@ -124,6 +124,7 @@ impl Session {
     ///
     /// # Errors
     /// The coordinator is unavailable.
+    #[boxed]
     pub async fn committed_offsets(
         &self,
         group: &str,
@@ -151,6 +152,7 @@ impl Session {
     ///
     /// # Errors
     /// The coordinator is unavailable.
+    #[boxed]
     pub async fn fetch_stable_offsets(
         &self,
         group: &str,
@@ -185,6 +187,7 @@ impl Session {
     /// # Errors
     /// The group has members, a transaction has a pending offset in one of the partitions, or the
     /// coordinator is unavailable.
+    #[boxed]
     pub async fn reset_offsets(
         &self,
         group: &str,
@@ -205,6 +208,7 @@ impl Session {
     ///
     /// # Errors
     /// The group has members or does not exist, or the coordinator is unavailable.
+    #[boxed]
     pub async fn delete_offsets(
         &self,
         group: &str,
@@ -224,6 +228,7 @@ impl Session {
     /// # Errors
     /// The group does not exist or has members that are not consumers, or the coordinator is
     /// unavailable.
+    #[boxed]
     pub async fn delete_unsubscribed_offsets(
         &self,
         group: &str,
@@ -262,6 +267,7 @@ impl Session {
     ///
     /// # Errors
     /// The coordinator is unavailable.
+    #[boxed]
     pub async fn group_lag(
         &self,
         group: &str,
@@ -277,6 +283,7 @@ impl Session {
     ///
     /// # Errors
     /// The group does not exist, or the coordinator is unavailable.
+    #[boxed]
     pub async fn describe_group(
         &self,
         group: &str,
@@ -293,6 +300,7 @@ impl Session {
 
     /// Returns the state of a group that [`list_groups`](Self::list_groups) has returned, if its
     /// coordinator responds. It is part of that request, so it does not count toward rate limits.
+    #[boxed]
     pub async fn group_state(&self, group: &str) -> Option<GroupState> {
         if !self.client().allowed(Right::Describe, Kind::Group, group) {
             return None;
@@ -313,6 +321,7 @@ impl Session {
     ///
     /// # Errors
     /// `limit` is out of range, or the node has no catalog yet.
+    #[boxed]
     pub async fn list_groups(&self, after: &str, limit: u32) -> Result<GroupPage, Error> {
         let call = self.caller.start(Verb::ListGroups, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Group]);
@@ -324,6 +333,7 @@ impl Session {
     ///
     /// # Errors
     /// The group has members or does not exist, or the coordinator is unavailable.
+    #[boxed]
     pub async fn delete_group(&self, group: &str, routing: Routing) -> Result<(), Error> {
         let call = self.caller.start(Verb::DeleteGroup, group)?;
         let result = self.services.groups.delete(group, routing).await;

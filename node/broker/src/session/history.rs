@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use kontiki_access::{Kind as Resource, Right, Scope};
-use kontiki_shards::{Error, NameFilter};
+use kontiki_shards::{Error, NameFilter, boxed};
 use kontiki_state::catalog::host;
 
 use crate::activity::history::{History, Peaks};
@@ -33,6 +33,7 @@ impl Session {
     ///
     /// # Errors
     /// The client exceeds its request rate limit.
+    #[boxed]
     pub async fn history(
         &self,
         kind: Kind,
@@ -89,6 +90,7 @@ impl Session {
     ///
     /// # Errors
     /// The client exceeds its request rate limit.
+    #[boxed]
     pub async fn history_peaks(&self, range_ms: i64, count: usize) -> Result<Option<Peaks>, Error> {
         let admitted = self.caller.admit();
         self.caller.finish(Verb::Activity, admitted)?;

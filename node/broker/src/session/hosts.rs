@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kontiki_access::{Kind, Pattern, Permission, Right, Scope};
 use kontiki_queues::DeleteIf;
-use kontiki_shards::{Code, Error, RetryPolicy};
+use kontiki_shards::{Code, Error, RetryPolicy, boxed};
 use kontiki_state::catalog::{
     CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host,
 };
@@ -74,6 +74,7 @@ impl Session {
     /// # Errors
     /// Fails if the virtual host is unknown, the value is invalid, a limit is exceeded, or the
     /// catalog is unavailable.
+    #[boxed]
     pub async fn set_parameter(&self, parameter: Parameter) -> Result<(), Error> {
         let (verb, component) = (Verb::SetParameter, parameter.key.component);
         // Global parameters may contain credentials, so their values are not audited.
@@ -96,6 +97,7 @@ impl Session {
     /// # Errors
     /// Fails if `key` names the virtual host `/`, which cannot be deleted, or if the catalog is
     /// unavailable.
+    #[boxed]
     pub async fn clear_parameter(&self, key: ParameterKey) -> Result<(), Error> {
         let call = self.start_change(Verb::ClearParameter, &key, "")?;
         call.finish(self.change_parameters(Command::ClearParameter(key)).await)
@@ -138,6 +140,7 @@ impl Session {
     ///
     /// # Errors
     /// Fails if the client lacks permission to delete it, or if the catalog is unavailable.
+    #[boxed]
     pub async fn delete_by_id(&self, id: u64) -> Result<(), Error> {
         self.delete_by_id_if(id, DeleteIf::default()).await
     }
@@ -146,6 +149,7 @@ impl Session {
     ///
     /// # Errors
     /// Also those of [`Queues::close_if`](kontiki_queues::Queues::close_if).
+    #[boxed]
     pub async fn delete_by_id_if(&self, id: u64, conditions: DeleteIf) -> Result<(), Error> {
         let (node, id) = (&self.services.node, TopicId(id));
         let found = node
@@ -154,7 +158,7 @@ impl Session {
         let Some((name, is_queue)) = found else { return Ok(()) };
         let verb = if is_queue { Verb::DeleteQueue } else { Verb::DeleteTopic };
         let call = self.caller.start(verb, &name)?;
-        let call = call.ensure(Box::pin(self.services.queues.close_if(id, conditions)).await)?;
+        let call = call.ensure(self.services.queues.close_if(id, conditions).await)?;
         let result = self.services.topics.delete_by_id(id, &name, node.default_deadline()).await;
         call.finish(result)
     }
@@ -186,14 +190,16 @@ impl Session {
     ///
     /// # Errors
     /// The catalog's leader does not respond in time.
+    #[boxed]
     pub async fn catalog_barrier(&self) -> Result<(), Error> {
         self.services.node.catalog_barrier(self.services.node.default_deadline()).await
     }
 
     /// Waits until every serving node has caught up with this node's catalog. Call it before
     /// telling a client that an object already exists, so that all nodes know the object.
+    #[boxed]
     pub async fn await_catalog_sync(&self) {
-        Box::pin(self.services.node.sync_catalog_all()).await;
+        self.services.node.sync_catalog_all().await;
     }
 
     /// Whether the cluster has reached a feature level.

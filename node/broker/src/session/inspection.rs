@@ -2,7 +2,7 @@
 
 use kontiki_access::Kind;
 use kontiki_queues::inspection::{self, Deleted, QueueScan, ScanPage, SummaryPage};
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -13,10 +13,11 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, the request is invalid, or the leader does not respond in time.
+    #[boxed]
     pub async fn scan_queue(&self, scan: QueueScan) -> Result<ScanPage, Error> {
         let call = self.caller.start(Verb::ScanQueue, &scan.queue)?;
         let (node, queues) = (&self.services.node, &self.services.queues);
-        let step = Box::pin(inspection::scan(node, queues, &scan, self.readable_subjects()));
+        let step = inspection::scan(node, queues, &scan, self.readable_subjects());
         call.finish(step.await)
     }
 
@@ -25,10 +26,11 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::scan_queue`]; the filter must be in CEL.
+    #[boxed]
     pub async fn summarize_queue(&self, scan: QueueScan) -> Result<SummaryPage, Error> {
         let call = self.caller.start(Verb::SummarizeQueue, &scan.queue)?;
         let (node, queues) = (&self.services.node, &self.services.queues);
-        let step = Box::pin(inspection::summarize(node, queues, &scan, self.readable_subjects()));
+        let step = inspection::summarize(node, queues, &scan, self.readable_subjects());
         let mut page = call.finish(step.await)?;
         for group in &mut page.groups {
             if self.caller.redact_name(Kind::Queue, &mut group.origin) {
@@ -43,11 +45,12 @@ impl Session {
     /// # Errors
     /// The queue does not exist, an id is malformed, the number of ids is out of range, the feature
     /// level is too low, or the leader does not respond in time.
+    #[boxed]
     pub async fn delete_messages(&self, queue: &str, ids: Vec<String>) -> Result<Deleted, Error> {
         let detail = || format!("ids={}", ids.len());
         let mut call = self.caller.start_with(Verb::DeleteMessages, queue, detail)?;
         let (node, queues) = (&self.services.node, &self.services.queues);
-        let result = Box::pin(inspection::delete(node, queues, queue, &ids)).await;
+        let result = inspection::delete(node, queues, queue, &ids).await;
         if let Ok(Deleted { deleted, .. }) = &result {
             call.set_detail(&format!("ids={} deleted={deleted}", ids.len()));
         }

@@ -8,7 +8,7 @@ use kontiki_access::{
     Acl, ClientQuota, EntityName, QuotaEntity, RateChange, RateLimit, ScramChange, ScramUser,
     Traffic, format_acl,
 };
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -28,6 +28,7 @@ impl Session {
     ///
     /// # Errors
     /// The client lacks permission to add rules.
+    #[boxed]
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<Vec<Result<(), Error>>, Error> {
         let call = self.call_on_acls(Verb::AddRule, acls);
         let call = call.ensure(self.caller.check(Verb::AddRule, ""))?;
@@ -70,6 +71,7 @@ impl Session {
     /// # Errors
     /// The name or a credential is invalid, a credential to delete does not exist, or the catalog
     /// is unavailable.
+    #[boxed]
     pub async fn alter_scram(&self, user: String, changes: Vec<ScramChange>) -> Result<(), Error> {
         let detail = || {
             let each = changes.iter().map(|(hash, password)| {
@@ -98,6 +100,7 @@ impl Session {
     ///
     /// # Errors
     /// A name is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_client_quota(
         &self,
         entity: QuotaEntity,

@@ -2,7 +2,7 @@
 
 use kontiki_access::{Kind, Right};
 use kontiki_shards::options::GroupOptions;
-use kontiki_shards::{Code, Error, Kind as ErrorKind, RetryPolicy};
+use kontiki_shards::{Code, Error, Kind as ErrorKind, RetryPolicy, boxed};
 use kontiki_state::catalog::configs::{ConfigChanges, ConfigResource, Configs};
 use kontiki_state::catalog::kafka::KafkaCommand;
 use kontiki_state::catalog::{Command, FeatureLevel};
@@ -48,6 +48,7 @@ impl Session {
     /// # Errors
     /// The group name is invalid, the feature level is too low, too many groups have configs, or
     /// the catalog is unavailable.
+    #[boxed]
     pub async fn alter_kafka_configs(
         &self,
         resource: ConfigResource,

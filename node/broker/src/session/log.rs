@@ -15,7 +15,7 @@ use kontiki_log::subscriptions::{
     NewSubscription, SubscribeParams, SubscriptionPage, SubscriptionStream,
 };
 use kontiki_records::BatchHeader;
-use kontiki_shards::{Code, Error, Routing};
+use kontiki_shards::{Code, Error, Routing, boxed};
 
 use crate::counters::Verb;
 use crate::session::audit::Call;
@@ -137,9 +137,10 @@ impl Session {
     ///
     /// # Errors
     /// The permission is missing, the request is invalid, or the topic is unknown or unavailable.
+    #[boxed]
     pub async fn browse_topic(&self, browse: &Browse) -> Result<BrowsePage, Error> {
         let call = self.caller.start(Verb::Fetch, &browse.topic)?;
-        call.finish(Box::pin(self.services.log.browse(browse, self.readable_subjects())).await)
+        call.finish(self.services.log.browse(browse, self.readable_subjects()).await)
     }
 
     /// Returns the sorted names of the durable subscriptions that select a topic, except those that
@@ -167,6 +168,7 @@ impl Session {
     ///
     /// # Errors
     /// The number of partitions is out of range.
+    #[boxed]
     pub async fn list_offsets(
         &self,
         mut queries: Vec<Query>,
@@ -186,6 +188,7 @@ impl Session {
     ///
     /// # Errors
     /// The number of partitions is out of range.
+    #[boxed]
     pub async fn delete_records(
         &self,
         mut targets: Vec<DeleteTarget>,
@@ -211,6 +214,7 @@ impl Session {
     /// # Errors
     /// The partition does not exist, the batch is not lost, the feature level is too low, or the
     /// leader does not respond in time.
+    #[boxed]
     pub async fn skip_damaged(
         &self,
         name: &str,
@@ -227,7 +231,7 @@ impl Session {
         let detail = || format!("partition={partition} offset={offset}");
         let mut call = self.caller.start_with(verb, name, detail)?;
         let result = match found {
-            Ok(at) => Box::pin(skip::request(node, at, offset)).await,
+            Ok(at) => skip::request(node, at, offset).await,
             Err(error) => Err(error),
         };
         if let Ok(Skipped { first_offset: first, last_offset: last, records }) = &result {
@@ -242,6 +246,7 @@ impl Session {
     ///
     /// # Errors
     /// The producer was fenced by a newer one, or the catalog is unavailable.
+    #[boxed]
     pub async fn init_producer(&self, current: Option<(u64, u32)>) -> Result<(u64, u32), Error> {
         let call = self.caller.start(Verb::InitProducer, "")?;
         let result = self.services.log.init_producer(current).await;
@@ -252,6 +257,7 @@ impl Session {
     ///
     /// # Errors
     /// The partition does not exist, or another node leads it.
+    #[boxed]
     pub async fn describe_producers(
         &self,
         topic: &str,
@@ -266,6 +272,7 @@ impl Session {
     ///
     /// # Errors
     /// The pattern or filter is invalid, a limit is exceeded, or the catalog is unavailable.
+    #[boxed]
     pub async fn subscribe(&self, subscribe: SubscribeParams) -> Result<SubscriptionStream, Error> {
         let SubscribeParams { name, reset, takeover, .. } = &subscribe;
         let mut call = match name.is_empty() {
@@ -291,6 +298,7 @@ impl Session {
     ///
     /// # Errors
     /// Invalid arguments, a name in use, an exceeded limit, or an unavailable catalog.
+    #[boxed]
     pub async fn create_subscription(&self, create: NewSubscription) -> Result<(), Error> {
         let detail = || format!("pattern={:?}", create.pattern);
         let call = self.caller.start_with(Verb::CreateSubscription, &create.name, detail)?;
@@ -302,6 +310,7 @@ impl Session {
     ///
     /// # Errors
     /// The subscription does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_subscription(&self, name: &str) -> Result<(), Error> {
         let call = self.caller.start(Verb::DeleteSubscription, name)?;
         let result = self.services.log.delete_subscription(name).await;
@@ -312,6 +321,7 @@ impl Session {
     ///
     /// # Errors
     /// `limit` is out of range, or the catalog is unavailable.
+    #[boxed]
     pub async fn list_subscriptions(
         &self,
         prefix: &str,

@@ -1,8 +1,10 @@
 //! Reading compacted topics by key.
 
+use std::pin::pin;
+
 use kontiki_access::{Client, Kind, Right};
 use kontiki_events::lookups::{After, Get, KeyedRecord, List, Page};
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -17,21 +19,22 @@ impl Session {
         let call = self.caller.start(verb, &topic)?;
         let call = call.ensure(self.check_after(verb, get.after.as_ref()))?;
         let permits = |client: &Client| client.allowed(Right::Read, Kind::Topic, &topic);
-        let mut read = Box::pin(self.services.lookups.get(get));
-        call.finish(self.while_permitted(permits, read.as_mut()).await)
+        let read = pin!(self.services.lookups.get(get));
+        call.finish(self.while_permitted(permits, read).await)
     }
 
     /// Returns a page of the newest records in a range of keys.
     ///
     /// # Errors
     /// The request is invalid, the topic has no lookups, or its index or the projector is behind.
+    #[boxed]
     pub async fn list_records(&self, list: List) -> Result<Page, Error> {
         let (verb, topic) = (Verb::ListRecords, list.topic.clone());
         let call = self.caller.start(verb, &topic)?;
         let call = call.ensure(self.check_after(verb, list.after.as_ref()))?;
         let permits = |client: &Client| client.allowed(Right::Read, Kind::Topic, &topic);
-        let mut read = Box::pin(self.services.lookups.list(list));
-        call.finish(self.while_permitted(permits, read.as_mut()).await)
+        let read = pin!(self.services.lookups.list(list));
+        call.finish(self.while_permitted(permits, read).await)
     }
 
     /// Waiting for a projector reveals its offset, so it needs the rights to fetch that offset.

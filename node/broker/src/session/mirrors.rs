@@ -3,7 +3,7 @@
 use kontiki_access::{Kind, Right};
 use kontiki_groups::offsets::Offset;
 use kontiki_log::mirror::{MirrorRange, MirrorReply};
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_topics::mirrors::{Mirror, MirrorSpec};
 
 use crate::counters::Verb;
@@ -14,6 +14,7 @@ impl Session {
     ///
     /// # Errors
     /// The topic exists and is not a mirror of the source, or the catalog is unavailable.
+    #[boxed]
     pub async fn sync_mirror(&self, spec: MirrorSpec) -> Result<(), Error> {
         let (verb, topic) = (Verb::SyncMirror, &spec.topic);
         let detail = || {
@@ -27,17 +28,18 @@ impl Session {
             call =
                 call.ensure(self.caller.authorize_for(verb, right, Kind::Topic, &topic.topic))?;
         }
-        call.finish(Box::pin(self.services.topics.sync_mirror(spec)).await)
+        call.finish(self.services.topics.sync_mirror(spec).await)
     }
 
     /// Returns the first mirrors whose names follow `after`, whether more follow, and the time.
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn list_mirrors(&self, after: &str) -> Result<(Vec<Mirror>, bool, i64), Error> {
         let call = self.caller.start(Verb::ListMirrors, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
-        call.finish(Box::pin(self.services.topics.list_mirrors(after, &visible)).await)
+        call.finish(self.services.topics.list_mirrors(after, &visible).await)
     }
 
     /// Appends a range of its source to a mirror. Returns the state of the partition.
@@ -50,13 +52,14 @@ impl Session {
         // The range chooses offsets and deletes records, which a producer cannot.
         let call =
             call.ensure(self.caller.authorize_for(verb, Right::Alter, Kind::Topic, topic))?;
-        call.finish(Box::pin(self.services.log.append_mirror(range)).await)
+        call.finish(self.services.log.append_mirror(range).await)
     }
 
     /// Copies offsets of a group. Returns whether any was lowered to the end of its mirror.
     ///
     /// # Errors
     /// A topic is not a mirror, or a shard is unavailable.
+    #[boxed]
     pub async fn copy_offsets(
         &self,
         group: &str,
@@ -68,18 +71,19 @@ impl Session {
         let may_alter =
             |it: &Offset| self.caller.authorize_for(verb, Right::Alter, Kind::Topic, &it.topic);
         let call = call.ensure(offsets.iter().try_for_each(may_alter))?;
-        call.finish(Box::pin(self.services.groups.copy_offsets(group, time_ms, offsets)).await)
+        call.finish(self.services.groups.copy_offsets(group, time_ms, offsets).await)
     }
 
     /// Makes a mirror an ordinary topic.
     ///
     /// # Errors
     /// The topic was never a mirror, or the catalog or a partition is unavailable.
+    #[boxed]
     pub async fn promote_mirror(&self, topic: &str) -> Result<(), Error> {
         let verb = Verb::PromoteMirror;
         let call = self.caller.start(verb, topic)?;
         let call =
             call.ensure(self.caller.authorize_for(verb, Right::Write, Kind::Topic, topic))?;
-        call.finish(Box::pin(self.services.topics.promote_mirror(topic)).await)
+        call.finish(self.services.topics.promote_mirror(topic).await)
     }
 }

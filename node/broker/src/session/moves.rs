@@ -2,7 +2,7 @@
 
 use kontiki_access::{Kind, Right, Scope};
 use kontiki_cluster::{ClusterDescription, DiskSpace};
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_topics::moves::{Capacity, MoveReport, MoveRequest, PartitionRebalance};
 
 use crate::counters::Verb;
@@ -16,6 +16,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Topics::move_partition`](kontiki_topics::Topics::move_partition).
+    #[boxed]
     pub async fn move_partition(&self, request: MoveRequest) -> Result<Option<MoveReport>, Error> {
         let MoveRequest { topic, partition, shard, dry_run } = &request;
         let detail = || {
@@ -26,9 +27,9 @@ impl Session {
         // The cached description may not know yet that an added shard has a leader.
         let capacity = match shard {
             Some(_) => capacity(&self.cluster.latest()),
-            None => capacity(&Box::pin(self.cluster.describe()).await),
+            None => capacity(&self.cluster.describe().await),
         };
-        call.finish(Box::pin(self.services.topics.move_partition(&request, capacity)).await)
+        call.finish(self.services.topics.move_partition(&request, capacity).await)
     }
 
     /// Returns the last move of each partition of `topic`, or else all unfinished moves. Names that
@@ -37,6 +38,7 @@ impl Session {
     /// # Errors
     /// The client lacks permission to describe the cluster, the topic does not exist, or the
     /// catalog is unavailable.
+    #[boxed]
     pub async fn list_partition_moves(
         &self,
         topic: Option<&str>,
@@ -53,6 +55,7 @@ impl Session {
 
     /// Returns the unfinished moves for a page that polls: none if the client may not describe the
     /// cluster. Sends requests to other nodes only while there are moves.
+    #[boxed]
     pub async fn partition_moves_overview(&self) -> Vec<MoveReport> {
         let allowed = self.caller.client.allowed_on(Right::Describe, Scope::Cluster);
         if !allowed || self.services.topics.unfinished_moves().is_empty() {
@@ -62,7 +65,7 @@ impl Session {
     }
 
     async fn redacted_moves(&self, topic: Option<&str>) -> Result<Vec<MoveReport>, Error> {
-        let mut moves = Box::pin(self.services.topics.list_moves(topic)).await?;
+        let mut moves = self.services.topics.list_moves(topic).await?;
         for report in &mut moves {
             let kind = if report.is_queue { Kind::Queue } else { Kind::Topic };
             if !self.may_see_move(kind, &report.topic) {
@@ -82,6 +85,7 @@ impl Session {
     ///
     /// # Errors
     /// The topic or partition does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn cancel_partition_moves(
         &self,
         topic: Option<&str>,
@@ -94,18 +98,19 @@ impl Session {
             format!("{topic}{partition}dry_run={dry_run}")
         };
         let call = self.caller.start_with(Verb::CancelPartitionMoves, "", detail)?;
-        call.finish(Box::pin(self.services.topics.cancel_moves(topic, partition, dry_run)).await)
+        call.finish(self.services.topics.cancel_moves(topic, partition, dry_run).await)
     }
 
     /// Starts the moves that distribute the partitions evenly over the shards.
     ///
     /// # Errors
     /// The feature level is too low, or the catalog is unavailable.
+    #[boxed]
     pub async fn rebalance_partitions(&self, dry_run: bool) -> Result<PartitionRebalance, Error> {
         let detail = || format!("dry_run={dry_run}");
         let call = self.caller.start_with(Verb::RebalancePartitions, "", detail)?;
-        let capacity = capacity(&Box::pin(self.cluster.describe()).await);
-        call.finish(Box::pin(self.services.topics.rebalance_partitions(capacity, dry_run)).await)
+        let capacity = capacity(&self.cluster.describe().await);
+        call.finish(self.services.topics.rebalance_partitions(capacity, dry_run).await)
     }
 }
 

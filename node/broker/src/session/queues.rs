@@ -11,7 +11,7 @@ use kontiki_queues::{
     QueueSettings, Receive, Redrive, RedriveHandle, Send, SendOutcome, Settle, SettlementResult,
     Status, Task,
 };
-use kontiki_shards::{Code, Error, Kind as ErrorKind, validation};
+use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed, validation};
 use kontiki_topics::Locator;
 
 use crate::counters::Verb;
@@ -35,6 +35,7 @@ impl Session {
     ///
     /// # Errors
     /// The name or a setting is invalid, the queue exists, or the catalog is unavailable.
+    #[boxed]
     pub async fn create_queue(&self, create: Create) -> Result<(u64, String), Error> {
         self.create_queue_if(create, Locator::Balanced, |queue, settings| {
             self.check_route(Verb::CreateQueue, queue, Destination::dead_letter(settings))
@@ -48,6 +49,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`Session::create_queue`].
+    #[boxed]
     pub async fn declare_queue(
         &self,
         create: Create,
@@ -84,6 +86,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, a setting is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_queue(
         &self,
         name: &str,
@@ -145,6 +148,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
+    #[boxed]
     pub async fn describe_queue(&self, name: &str) -> Result<Description, Error> {
         let call = self.caller.start(Verb::DescribeQueue, name)?;
         let mut description = call.finish(self.services.queues.describe_queue(name).await)?;
@@ -191,6 +195,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_queue(&self, name: &str) -> Result<(), Error> {
         let call = self.caller.start(Verb::DeleteQueue, name)?;
         let result = self.services.queues.delete_queue(name).await;
@@ -201,6 +206,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
+    #[boxed]
     pub async fn purge_queue(&self, name: &str) -> Result<u64, Error> {
         let call = self.caller.start_purge(name)?;
         // A native purge leaves every leased message, but an AMQP purge only the delivered ones.
@@ -213,6 +219,7 @@ impl Session {
     ///
     /// # Errors
     /// The limit is out of range, or the node has no catalog yet.
+    #[boxed]
     pub async fn list_queues(&self, list: List) -> Result<(Vec<QueueListing>, bool), Error> {
         let call = self.caller.start(Verb::ListQueues, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Queue]);
@@ -287,6 +294,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
+    #[boxed]
     pub async fn peek(&self, queue: &str, from: u64, max: u32) -> Result<PeekPage, Error> {
         let call = self.caller.start(Verb::Peek, queue)?;
         let result = self.services.queues.peek(queue, from, max).await;
@@ -316,6 +324,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, another consumer conflicts, or the leader times out.
+    #[boxed]
     pub async fn attach(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
         self.caller.authorize_verb(Verb::Receive, &consumer.queue)?;
         self.services.queues.attach(consumer).await
@@ -326,6 +335,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
+    #[boxed]
     pub async fn detach(
         &self,
         consumer: &Arc<Attachment>,
@@ -341,6 +351,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, the request is invalid, or the leader does not respond in time.
+    #[boxed]
     pub async fn start_redrive(&self, mut redrive: Redrive) -> Result<u64, Error> {
         let call = self.authorize_redrive(&mut redrive).await?;
         let result = self.services.queues.start_redrive(redrive, self.redrive_user()).await;
@@ -351,6 +362,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, the request is invalid, or the leader does not respond in time.
+    #[boxed]
     pub async fn redrive(&self, mut redrive: Redrive) -> Result<RedriveHandle, Error> {
         let call = self.authorize_redrive(&mut redrive).await?;
         let queue = redrive.queue.clone();
@@ -364,6 +376,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
+    #[boxed]
     pub async fn redrives(&self, queue: &str) -> Result<Vec<Task>, Error> {
         let call = self.caller.start(Verb::ListRedrives, queue)?;
         let mut result = self.services.queues.redrives(queue).await;
@@ -375,6 +388,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue or redrive does not exist, or the queue's leader does not respond in time.
+    #[boxed]
     pub async fn describe_redrive(&self, queue: &str, number: u64) -> Result<Task, Error> {
         let call = self.caller.start(Verb::ListRedrives, queue)?;
         let mut result = self.services.queues.describe_redrive(queue, number).await;
@@ -399,6 +413,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue or redrive does not exist, or the queue's leader does not respond in time.
+    #[boxed]
     pub async fn cancel_redrive(&self, queue: &str, number: u64) -> Result<Status, Error> {
         let detail = || format!("redrive={number}");
         let call = self.caller.start_with(Verb::CancelRedrive, queue, detail)?;

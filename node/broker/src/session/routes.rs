@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use kontiki_access::{Kind, Pattern, Right};
 use kontiki_queues::{QueueSettings, Redrive};
 use kontiki_shards::dead_letter_targets::{DeadLetterRoute, TargetFinder};
-use kontiki_shards::{Code, Error, Kind as ErrorKind, Node};
+use kontiki_shards::{Code, Error, Kind as ErrorKind, Node, boxed};
 use kontiki_state::catalog::{Catalog, Parameter, host};
 use serde_json::Value;
 
@@ -141,13 +141,13 @@ impl Session {
     ///
     /// # Errors
     /// The client may not redrive the queue, it does not exist, or its leader does not respond.
+    #[boxed]
     pub async fn redrive_origins(
         &self,
         redrive: &mut Redrive,
     ) -> Result<Option<BTreeSet<String>>, Error> {
         self.caller.authorize_verb(Verb::Redrive, &redrive.queue)?;
-        let found =
-            Box::pin(self.services.queues.origins(redrive, Redrive::ORIGINS_MESSAGES_MAX)).await?;
+        let found = self.services.queues.origins(redrive, Redrive::ORIGINS_MESSAGES_MAX).await?;
         let Some((origins, end)) = found else { return Ok(None) };
         redrive.before = Some(end.min(redrive.before.unwrap_or(u64::MAX)));
         Ok(Some(origins))

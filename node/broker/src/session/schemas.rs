@@ -10,7 +10,7 @@ use kontiki_schemas::{
     ConfigChange, Configs, Converter, Definition, Registration, SchemaInfo, SchemaKey, Selector,
     SubjectSummary, Subjects, Version,
 };
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -22,11 +22,12 @@ impl Session {
     /// # Errors
     /// A permission is missing, the schema is invalid or incompatible, the mode forbids the change,
     /// an id, version or label is taken, or a limit is reached.
+    #[boxed]
     pub async fn register_schema(&self, registration: Registration) -> Result<Version, Error> {
         let (verb, label) = (Verb::RegisterSchema, format!("label={:?}", registration.label));
         let call = self.caller.start_with(verb, &registration.subject, || label.clone())?;
         let mut call = call.ensure(self.authorize_references(verb, &registration.definition))?;
-        let result = Box::pin(self.services.schemas.register(registration)).await;
+        let result = self.services.schemas.register(registration).await;
         if let Ok(Version { version, id, .. }) = &result {
             call.set_detail(&format!("version={version} id={id} {label}"));
         }
@@ -38,6 +39,7 @@ impl Session {
     ///
     /// # Errors
     /// A permission is missing, the schema is invalid, or `against` does not exist.
+    #[boxed]
     pub async fn check_schema(
         &self,
         subject: &str,
@@ -48,13 +50,14 @@ impl Session {
         let call = self.caller.start(Verb::CheckSchema, subject)?;
         let call = call.ensure(self.authorize_references(Verb::CheckSchema, &definition))?;
         let checked = self.services.schemas.check(subject, definition, against, normalize);
-        call.finish(Box::pin(checked).await)
+        call.finish(checked.await)
     }
 
     /// Returns the version of a subject that has a schema.
     ///
     /// # Errors
     /// A permission is missing, the schema is invalid, or the subject does not have it.
+    #[boxed]
     pub async fn lookup_schema(
         &self,
         subject: &str,
@@ -65,7 +68,7 @@ impl Session {
         let call = self.caller.start(Verb::LookupSchema, subject)?;
         let call = call.ensure(self.authorize_references(Verb::LookupSchema, &definition))?;
         let found = self.services.schemas.lookup(subject, definition, normalize, with_deleted);
-        call.finish(Box::pin(found).await)
+        call.finish(found.await)
     }
 
     /// Returns a schema, and its versions in the subjects that the client may describe. An id
@@ -73,6 +76,7 @@ impl Session {
     ///
     /// # Errors
     /// The schema does not exist, or the client may read no subject that has it.
+    #[boxed]
     pub async fn get_schema(&self, key: SchemaKey) -> Result<SchemaInfo, Error> {
         let call = self.caller.start(Verb::GetSchema, "")?;
         call.finish(Box::pin(self.readable_schema(key, None)).await)
@@ -83,6 +87,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`get_schema`](Self::get_schema).
+    #[boxed]
     pub async fn get_schema_for(&self, key: SchemaKey, subject: &str) -> Result<SchemaInfo, Error> {
         let call = self.caller.start(Verb::GetSchema, "")?;
         call.finish(Box::pin(self.readable_schema(key, Some(subject))).await)
@@ -100,10 +105,11 @@ impl Session {
     ///
     /// # Errors
     /// As [`get_schema`](Self::get_schema).
+    #[boxed]
     pub async fn serialized_schema(&self, key: SchemaKey) -> Result<Option<String>, Error> {
         let call = self.caller.start(Verb::GetSchema, "")?;
         let result = match Box::pin(self.readable_schema(key, None)).await {
-            Ok(schema) => Box::pin(self.services.schemas.serialized(schema.guid)).await,
+            Ok(schema) => self.services.schemas.serialized(schema.guid).await,
             Err(error) => Err(error),
         };
         call.finish(result)
@@ -113,6 +119,7 @@ impl Session {
     ///
     /// # Errors
     /// The permission is missing, or the subject or version does not exist.
+    #[boxed]
     pub async fn get_schema_version(
         &self,
         subject: &str,
@@ -128,6 +135,7 @@ impl Session {
     ///
     /// # Errors
     /// The permission is missing, or the subject does not exist.
+    #[boxed]
     pub async fn list_schema_versions(
         &self,
         subject: &str,
@@ -147,6 +155,7 @@ impl Session {
     ///
     /// # Errors
     /// The permission is missing, or the subject or version does not exist.
+    #[boxed]
     pub async fn schema_referenced_by(
         &self,
         subject: &str,
@@ -160,6 +169,7 @@ impl Session {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn list_subjects(&self, page: Subjects) -> Result<Vec<String>, Error> {
         let call = self.caller.start(Verb::ListSubjects, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Subject]);
@@ -171,6 +181,7 @@ impl Session {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn summarize_subjects(&self) -> Result<Vec<SubjectSummary>, Error> {
         let call = self.caller.start(Verb::ListSubjects, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Subject]);
@@ -182,6 +193,7 @@ impl Session {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn list_schemas(
         &self,
         page: Subjects,
@@ -197,6 +209,7 @@ impl Session {
     /// # Errors
     /// The permission is missing, the versions do not exist, are in the wrong state or are in use,
     /// or the subject is read-only.
+    #[boxed]
     pub async fn delete_schemas(
         &self,
         subject: &str,
@@ -209,7 +222,7 @@ impl Session {
             Some(Selector::Number(one)) => format!("versions=[{one}] permanent={is_permanent}"),
         };
         let mut call = self.caller.start_with(Verb::DeleteSchemas, subject, detail)?;
-        let result = Box::pin(self.services.schemas.delete(subject, selector, is_permanent)).await;
+        let result = self.services.schemas.delete(subject, selector, is_permanent).await;
         if let Ok(numbers) = &result {
             call.set_detail(&format!("versions={numbers:?} permanent={is_permanent}"));
         }
@@ -224,6 +237,7 @@ impl Session {
     ///
     /// # Errors
     /// The permission is missing, or the name is invalid.
+    #[boxed]
     pub async fn schema_config(&self, subject: &str) -> Result<Configs, Error> {
         let verb =
             if subject.is_empty() { Verb::GetRegistryConfig } else { Verb::GetSubjectConfig };
@@ -235,6 +249,7 @@ impl Session {
     ///
     /// # Errors
     /// The permission is missing, the name is invalid, or the mode forbids the change.
+    #[boxed]
     pub async fn alter_schema_config(
         &self,
         subject: &str,
@@ -243,13 +258,14 @@ impl Session {
         let verb =
             if subject.is_empty() { Verb::AlterRegistryConfig } else { Verb::AlterSubjectConfig };
         let call = self.caller.start_with(verb, subject, || config_detail(&change))?;
-        call.finish(Box::pin(self.services.schemas.alter_config(subject, change)).await)
+        call.finish(self.services.schemas.alter_config(subject, change).await)
     }
 
     /// Returns the converters of a subject, oldest first.
     ///
     /// # Errors
     /// The permission is missing, or the subject does not exist.
+    #[boxed]
     pub async fn list_converters(&self, subject: &str) -> Result<Vec<Converter>, Error> {
         let call = self.caller.start(Verb::ListConverters, subject)?;
         call.finish(self.services.schemas.converters(subject).await)
@@ -260,20 +276,22 @@ impl Session {
     /// # Errors
     /// The permission is missing, the converter is invalid, the subject has no live version or is
     /// read-only, or a limit is reached.
+    #[boxed]
     pub async fn set_converter(&self, subject: &str, converter: Converter) -> Result<(), Error> {
         let detail = || format!("from={:?} to={:?}", converter.from, converter.to);
         let call = self.caller.start_with(Verb::SetConverter, subject, detail)?;
-        call.finish(Box::pin(self.services.schemas.set_converter(subject, converter)).await)
+        call.finish(self.services.schemas.set_converter(subject, converter).await)
     }
 
     /// Deletes a converter.
     ///
     /// # Errors
     /// The permission is missing, the converter does not exist, or the subject is read-only.
+    #[boxed]
     pub async fn delete_converter(&self, subject: &str, from: &str, to: &str) -> Result<(), Error> {
         let detail = || format!("from={from:?} to={to:?}");
         let call = self.caller.start_with(Verb::DeleteConverter, subject, detail)?;
-        call.finish(Box::pin(self.services.schemas.delete_converter(subject, from, to)).await)
+        call.finish(self.services.schemas.delete_converter(subject, from, to).await)
     }
 
     fn authorize_references(&self, verb: Verb, definition: &Definition) -> Result<(), Error> {

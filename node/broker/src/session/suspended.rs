@@ -2,7 +2,7 @@
 //! recreated and its policy allows it, the SQS gateway reactivates them.
 
 use kontiki_queues::exchanges::{BindingInfo, Subscriber};
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -43,6 +43,7 @@ impl Session {
     ///
     /// # Errors
     /// The client lacks permission to create the binding, or the catalog is unavailable.
+    #[boxed]
     pub async fn resume_binding(&self, listed: &BindingInfo, queue: u64) -> Result<(), Error> {
         let call = self.start_bind(Verb::Bind, &listed.spec)?;
         call.finish(self.services.queues.resume_binding(listed, queue).await)

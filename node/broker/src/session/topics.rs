@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_access::{Kind, Right};
-use kontiki_shards::{Error, Kind as ErrorKind, Routing};
+use kontiki_shards::{Error, Kind as ErrorKind, Routing, boxed};
 use kontiki_state::settings::CleanupPolicy;
 use kontiki_storage::id::TopicId;
 use kontiki_topics::metadata::{Metadata, TopicSelector};
@@ -23,6 +23,7 @@ impl Session {
     ///
     /// # Errors
     /// An invalid name, partition count or setting, an existing topic, or an unavailable catalog.
+    #[boxed]
     pub async fn create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
         self.create_any_topic(create, None).await
     }
@@ -32,6 +33,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`create_topic`](Self::create_topic).
+    #[boxed]
     pub async fn create_topic_with_configs(
         &self,
         create: NewTopic,
@@ -53,8 +55,7 @@ impl Session {
         let call = call.ensure(refuse_placeholders(&create.settings))?;
         let call =
             call.ensure(self.check_schema_subject(Verb::CreateTopic, &create.settings).await)?;
-        let result =
-            Box::pin(self.services.topics.create_topic_with_configs(create, configs)).await;
+        let result = self.services.topics.create_topic_with_configs(create, configs).await;
         call.finish(result)
     }
 
@@ -62,10 +63,11 @@ impl Session {
     ///
     /// # Errors
     /// As [`create_topic`](Self::create_topic), or the topic's creation was refused recently.
+    #[boxed]
     pub async fn auto_create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
         // Other clients get the denial, whether or not there is a delay.
         if self.client().allowed(Right::Create, Kind::Topic, &create.topic) {
-            Box::pin(self.services.topics.check_auto_creation(&create.topic)).await?;
+            self.services.topics.check_auto_creation(&create.topic).await?;
         }
         self.create_topic_with_configs(create, KafkaConfigs::new()).await
     }
@@ -76,13 +78,14 @@ impl Session {
     /// The client may not create the topic, or the catalog is unavailable.
     pub async fn delay_auto_creation(&self, topic: &str) -> Result<(), Error> {
         self.caller.authorize_for(Verb::CreateTopic, Right::Create, Kind::Topic, topic)?;
-        Box::pin(self.services.topics.delay_auto_creation(topic)).await
+        self.services.topics.delay_auto_creation(topic).await
     }
 
     /// Raises a topic's partition count to `total`, or only validates that. Returns the new count.
     ///
     /// # Errors
     /// The topic does not exist, `total` is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn add_partitions(
         &self,
         topic: &str,
@@ -99,6 +102,7 @@ impl Session {
     ///
     /// # Errors
     /// The topic does not exist, a setting is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_topic(
         &self,
         topic: &str,
@@ -113,6 +117,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`alter_topic`](Self::alter_topic).
+    #[boxed]
     pub async fn alter_topic_with_configs(
         &self,
         topic: &str,
@@ -126,7 +131,7 @@ impl Session {
         let call = self.caller.start_on_configs(Verb::AlterTopic, topic, detail)?;
         let call = call.ensure(self.check_schema_subject(Verb::AlterTopic, &set).await)?;
         let altered = self.services.topics.alter_topic(topic, set, reset, configs, validate_only);
-        let result = Box::pin(altered).await;
+        let result = altered.await;
         call.finish(result.map(|settings| self.visible_settings(topic, settings)))
     }
 
@@ -148,13 +153,14 @@ impl Session {
             return Ok(());
         };
         self.caller.authorize_for(verb, Right::Read, Kind::Subject, name)?;
-        Box::pin(self.services.schemas.check_enforceable(name)).await
+        self.services.schemas.check_enforceable(name).await
     }
 
     /// Deletes a topic with its records. The name can be reused as soon as this returns.
     ///
     /// # Errors
     /// The topic does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
         let call = self.caller.start(Verb::DeleteTopic, topic)?;
         let result = self.services.topics.delete_topic(topic).await;
@@ -176,6 +182,7 @@ impl Session {
     ///
     /// # Errors
     /// The topic does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn describe_topic(&self, topic: &str) -> Result<TopicDescription, Error> {
         self.describe_topic_until(topic, self.services.node.default_deadline()).await
     }
@@ -185,6 +192,7 @@ impl Session {
     ///
     /// # Errors
     /// As [`describe_topic`](Self::describe_topic).
+    #[boxed]
     pub async fn describe_topic_until(
         &self,
         topic: &str,
@@ -204,6 +212,7 @@ impl Session {
     ///
     /// # Errors
     /// The topic does not exist, or is a queue.
+    #[boxed]
     pub async fn topic_settings(&self, topic: &str) -> Result<(Vec<Setting>, KafkaConfigs), Error> {
         let call = self.caller.start_on_configs(Verb::DescribeTopic, topic, String::new)?;
         let result = self.services.topics.topic_settings(topic).await;

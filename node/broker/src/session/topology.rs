@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
 use kontiki_queues::exchanges::{Description, Publication};
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 
 use crate::counters::Verb;
 use crate::headers;
@@ -37,6 +37,7 @@ impl Session {
     ///
     /// # Errors
     /// The exchange does not exist, or the client may not describe it.
+    #[boxed]
     pub async fn exchange_graph(&self, name: &str, search: &str) -> Result<Graph, Error> {
         let call = self.caller.start(Verb::DescribeExchange, name)?;
         let found = async {
@@ -55,7 +56,7 @@ impl Session {
             }
             Ok(graph)
         };
-        let result = Box::pin(found).await;
+        let result = found.await;
         call.finish(result)
     }
 
@@ -64,6 +65,7 @@ impl Session {
     ///
     /// # Errors
     /// The exchange does not exist, a key or header is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn preview_route(
         &self,
         exchange: &str,
@@ -76,7 +78,7 @@ impl Session {
             let trace = self.services.queues.trace_route(exchange, publication).await?;
             Ok(Path::of(&self.services.node, self.client(), exchange, &trace).await)
         };
-        let result = Box::pin(found).await;
+        let result = found.await;
         call.finish(result)
     }
 }

@@ -2,7 +2,7 @@
 
 use kontiki_access::{Kind, Right};
 use kontiki_events::store_name;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_tracking::{Processing, Query, Report, Visibility};
 
 use crate::counters::Verb;
@@ -14,6 +14,7 @@ impl Session {
     ///
     /// # Errors
     /// The query is invalid, or names a topic that does not exist or that the client may not read.
+    #[boxed]
     pub async fn find_message(&self, query: Query) -> Result<Report, Error> {
         let (caller, verb) = (&self.caller, Verb::FindMessage);
         let call = caller.start(verb, "")?;
@@ -29,7 +30,7 @@ impl Session {
             groups: caller.visible(Right::Describe, &[Kind::Group]),
             subscriptions: caller.visible(Right::Describe, &[Kind::Subscription]),
         };
-        let result = Box::pin(self.services.tracking.find(&query, &visible)).await;
+        let result = self.services.tracking.find(&query, &visible).await;
         call.finish(result)
     }
 
@@ -37,6 +38,7 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
+    #[boxed]
     pub async fn describe_processing(&self, queue: &str) -> Result<Processing, Error> {
         let call = self.caller.start(Verb::DescribeProcessing, queue)?;
         let result = self.services.queues.describe_queue(queue).await;

@@ -27,7 +27,7 @@ pub async fn register(session: &Session) -> BTreeMap<String, String> {
 /// The queue does not exist.
 pub async fn require(session: &Session, queue: &str) {
     let settings = register(session).await;
-    let altered = Box::pin(session.alter_queue(queue, settings, Vec::new(), false)).await;
+    let altered = session.alter_queue(queue, settings, Vec::new(), false).await;
     altered.expect("the queue exists");
 }
 
@@ -52,5 +52,5 @@ pub async fn register_as(
     let (subject, label) = (subject.to_owned(), label.to_owned());
     let registration =
         Registration { subject, definition, label, normalize: false, id: None, version: None };
-    Box::pin(session.register_schema(registration)).await.expect("the schema is valid")
+    session.register_schema(registration).await.expect("the schema is valid")
 }

@@ -331,7 +331,7 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         Box::pin(use_schemas(&session)).await;
         Box::pin(skip_batches(&session)).await;
         Box::pin(use_links(&session)).await;
-        assert!(Box::pin(session.preview_route("x", publication("", ""))).await.is_err());
+        assert!(session.preview_route("x", publication("", "")).await.is_err());
         assert!(session.add_node(NodeId(9), "").await.is_err());
         let entries = file.take(&broker);
         let is_checked = |verb: Verb| {

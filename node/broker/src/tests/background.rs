@@ -114,7 +114,7 @@ async fn work_on_a_shard_is_canceled_when_its_leadership_moves() {
     eventually("the leader is ready", || !broker.node().led_shards().is_empty()).await;
     let mut work = Box::pin(broker.node().for_each_led_shard(|_| std::future::pending::<()>()));
     assert!(futures_util::FutureExt::now_or_never(&mut work).is_none());
-    let both = futures_util::future::join(work, Box::pin(broker.cluster.transfer_leaderships()));
+    let both = futures_util::future::join(work, broker.cluster.transfer_leaderships());
     let ended = tokio::time::timeout(Duration::from_secs(60), both).await;
     assert!(ended.expect("the work is canceled").0.is_empty());
 }

@@ -35,7 +35,7 @@ async fn connections_of_all_nodes_are_merged_closed_and_missed() {
     assert_eq!((list.found, list.protocols["amqp"], list.unresponsive.len()), (6, 6, 0));
 
     let id = list.connections[0].id;
-    let close = |node, address| Box::pin(first.session.close_connection(node, id, address));
+    let close = |node, address| first.session.close_connection(node, id, address);
     assert_eq!(close(3, "127.0.0.1:1").await, Ok(false), "another client has this address");
     assert_eq!(close(3, "127.0.0.1:2").await, Ok(true));
     poll_fn(|context| open[5].poll_closed(context)).await;

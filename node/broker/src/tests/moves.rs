@@ -286,7 +286,7 @@ async fn a_prepared_unit_blocks_a_move_and_is_named() {
 
     let waiting = Move::begin(&node, "q").await;
     sleep(Duration::from_secs(10)).await;
-    Box::pin(node.session.decide_transaction(id, Decision::Commit)).await.unwrap();
+    node.session.decide_transaction(id, Decision::Commit).await.unwrap();
     assert_eq!(waiting.outcome().await, MoveOutcome::Committed);
     assert_eq!(node.receive("q", 10, 0).await.len(), 1);
 }

@@ -35,7 +35,7 @@ async fn node_with_queue() -> TestNode {
 async fn create_feed(node: &TestNode, topic: &str) {
     let [name, topic, queue] = ["f", topic, "q"].map(str::to_owned);
     let feed = NewFeed { name, topic, queue, ..NewFeed::default() };
-    Box::pin(node.session.create_topic_feed(feed)).await.unwrap();
+    node.session.create_topic_feed(feed).await.unwrap();
 }
 
 async fn receive(node: &TestNode) -> Message {

@@ -16,7 +16,7 @@ async fn a_node_without_a_catalog_does_not_report_a_low_feature_level() {
         if_not_exists: false,
         queue: None,
     };
-    let created = Box::pin(node.session.create_topic(create)).await;
+    let created = node.session.create_topic(create).await;
     assert_eq!(created.map(drop), Err(Error::not_ready()));
     let added = node.session.add_rule(rule("allow write transaction app")).await;
     assert_eq!(added.map(drop), Err(Error::not_ready()));

@@ -170,7 +170,9 @@ impl<'a> Decoder<'a> {
         tokio::task::yield_now().await;
         let reader = match self.reader.take() {
             Some(reader) => reader,
-            None => Box::pin(self.session.value_reader(None, DECODED_BYTES_MAX))
+            None => self
+                .session
+                .value_reader(None, DECODED_BYTES_MAX)
                 .await
                 .map_err(|error| error.detail)?,
         };

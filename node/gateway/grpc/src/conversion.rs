@@ -76,8 +76,7 @@ impl Service {
         }
         let bytes_max = self.options.answer_bytes_max;
         // Boxed, so that the futures of calls without a conversion stay small.
-        let mut reader: ValueReader =
-            Box::pin(self.session.value_reader(target, bytes_max)).await?;
+        let mut reader: ValueReader = self.session.value_reader(target, bytes_max).await?;
         if decoding == Decoding::JsonDecimals {
             reader.show_decimals();
         }

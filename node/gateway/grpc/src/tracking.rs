@@ -36,7 +36,7 @@ async fn describe_processing(
 ) -> Result<v1::DescribeProcessingResponse, Error> {
     let queue = request.queue;
     fields::non_empty("queue", &queue)?;
-    let figures = Box::pin(service.session.describe_processing(&queue)).await?;
+    let figures = service.session.describe_processing(&queue).await?;
     let mut response = v1::DescribeProcessingResponse::default();
     response.sent = figures.sent;
     response.processed = figures.processed;

@@ -67,7 +67,7 @@ pub(crate) async fn consumers_of(call: &RequestContext, filter: &[(&str, &str)])
     let mut queues: BTreeSet<String> = rows.iter().map(queue_of).collect();
     queues.retain(|it| session.queue_info(it).is_ok_and(|it| it.settings.single_active_consumer));
     let requests = stream::iter(queues).map(|queue: String| async move {
-        let described = Box::pin(session.describe_queue(&queue)).await;
+        let described = session.describe_queue(&queue).await;
         (queue, described.ok().and_then(|it| it.active_consumer))
     });
     let active: BTreeMap<String, Option<String>> =

@@ -20,9 +20,12 @@ pub struct Metrics(Arc<Mutex<Registry>>);
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("kontiki");
-        let profile = crate::profile::NAME;
-        let build = Info::new([("version", env!("CARGO_PKG_VERSION")), ("profile", profile)]);
-        registry.register("build", "Version and build profile of the running binary", build);
+        let build = Info::new([
+            ("version", env!("CARGO_PKG_VERSION")),
+            ("profile", crate::profile::NAME),
+            ("commit", crate::profile::commit()),
+        ]);
+        registry.register("build", "Version, build profile and commit of the binary", build);
         registry.register_collector(Box::new(ProcessCollector));
         Self(Arc::new(Mutex::new(registry)))
     }

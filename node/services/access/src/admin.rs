@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::access::{Password, Quota, QuotaChange, Role, Rule, RuleRow, User};
 use kontiki_state::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Reply};
 
@@ -66,6 +66,7 @@ impl Authenticator {
     /// # Errors
     /// The name, a role, the password or the quota is invalid, the user exists, or the catalog is
     /// unavailable.
+    #[boxed]
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
         let NewUser { name, password, roles, quota } = new;
         check_quota(quota)?;
@@ -81,6 +82,7 @@ impl Authenticator {
     /// # Errors
     /// The user does not exist, a role, the password or the quota is invalid, or the catalog is
     /// unavailable.
+    #[boxed]
     pub async fn alter_user(&self, change: UserChange) -> Result<(), Error> {
         let UserChange { name, password, roles, disabled, quota } = change;
         check_quota(quota)?;
@@ -97,6 +99,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// The user does not exist, a limit is out of range, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
         if change == QuotaChange::default() {
             return self.alter_user(UserChange { name, ..UserChange::default() }).await;
@@ -113,6 +116,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// The user does not exist, the hash is malformed, or the catalog is unavailable.
+    #[boxed]
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
         let expected = "Base64 of a 4-byte salt followed by a SHA-256, SHA-512 or MD5 hash";
         let format = password::parse_imported(hash);
@@ -132,6 +136,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// The user does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
         self.propose_change(Command::DeleteUser { name }).await
     }
@@ -140,6 +145,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// The user does not exist or has the maximum number of keys, or the catalog is unavailable.
+    #[boxed]
     pub async fn create_key(&self, name: String) -> Result<(String, String), Error> {
         let id = format!("K{}", URL_SAFE_NO_PAD.encode(random::<15>()));
         let secret = URL_SAFE_NO_PAD.encode(random::<30>());
@@ -157,6 +163,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// The user or key does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_key(&self, name: String, id: String) -> Result<(), Error> {
         let remove_key = Some(id);
         self.propose_change(Command::AlterUser(AlterUser {
@@ -171,6 +178,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// The name is invalid, the role exists, or the catalog is unavailable.
+    #[boxed]
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
         self.propose_change(Command::CreateRole { name }).await
     }
@@ -179,6 +187,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// The role does not exist or is still assigned, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_role(&self, name: String) -> Result<(), Error> {
         self.propose_change(Command::DeleteRole { name }).await
     }
@@ -188,6 +197,7 @@ impl Authenticator {
     /// # Errors
     /// The role does not exist, a name is invalid, the feature level is too low for the rule's
     /// kind, or the catalog is unavailable.
+    #[boxed]
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
         self.node().check_level(|level| rules::check_level(&rule, level))?;
         let exists = || self.node().catalog.read(|catalog| rules::matches_existing(&rule, catalog));
@@ -205,6 +215,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// The rule does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
         self.propose_change(Command::DeleteRule { number }).await
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use kontiki_shards::{Code, Error, Kind as ErrorKind};
+use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
 use kontiki_state::catalog::access::{
     Kind, PRINCIPAL_BYTES_MAX, Rights, RuleSubject, ScramHash, ScramKeys,
 };
@@ -76,6 +76,7 @@ impl Authenticator {
     }
 
     /// Creates ACLs. Returns a result for each.
+    #[boxed]
     pub async fn create_acls(&self, acls: &[Acl]) -> Vec<Result<(), Error>> {
         let mut results: Vec<_> = acls.iter().map(|acl| self.check_acl(acl)).collect();
         // Store the denials first, so that a request never grants more than it says, even briefly
@@ -122,6 +123,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// The feature level is too low, or the catalog is unavailable. Some ACLs may be deleted then.
+    #[boxed]
     pub async fn delete_acls(&self, acls: &[Acl]) -> Result<(), Error> {
         // Delete the denials last, so that no permission appears in between.
         let mut acls = acls.to_vec();
@@ -151,6 +153,7 @@ impl Authenticator {
     /// # Errors
     /// The name or a credential is invalid, a credential to delete does not exist, the feature
     /// level is too low, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_scram(&self, user: String, changes: Vec<ScramChange>) -> Result<(), Error> {
         acls::check_user(&user)?;
         if self.secrets().is_administrator(&user) {
@@ -174,6 +177,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// A name is invalid, the feature level is too low, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_client_quota(
         &self,
         entity: QuotaEntity,

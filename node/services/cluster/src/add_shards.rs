@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::plan::{self, NewShard};
 use kontiki_state::catalog::{Catalog, Command, FeatureLevel, NodeState, SHARDS_MAX};
 use kontiki_storage::id::{NodeId, ShardId};
@@ -68,6 +68,7 @@ impl Cluster {
     /// # Errors
     /// The number is out of range, the feature level is too low, the nodes of a new shard or the
     /// catalog are unavailable, or the shards do not start in time.
+    #[boxed]
     pub async fn add_shards(&self, request: AddShards) -> Result<AddedShards, Error> {
         let node = &self.0.shards;
         node.catalog_barrier(node.default_deadline()).await?;
@@ -92,7 +93,7 @@ impl Cluster {
             // Best effort: leaders also move by themselves, after `leader_keep_ms`.
             let transfers = Box::pin(self.prefer_leaders());
             let _ = tokio::time::timeout(self.0.options.call_timeout(), transfers).await;
-            Box::pin(node.sync_catalog_all()).await;
+            node.sync_catalog_all().await;
         }
         Ok(added)
     }

@@ -11,7 +11,7 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
 use super::{Cluster, is_follower};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 
 const PLACEMENT_CHANGED: Code = Code(241);
 
@@ -53,6 +53,7 @@ impl Cluster {
     /// # Errors
     /// The node is unreachable, has a different id, or belongs to another cluster; or a member with
     /// the same id is running.
+    #[boxed]
     pub async fn add_node(&self, node: NodeId, peer_address: &str) -> Result<(), Error> {
         let cluster_id = self
             .cluster_id()
@@ -88,6 +89,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The node is unknown, or too few nodes would be left for its shards.
+    #[boxed]
     pub async fn remove_node(&self, node: NodeId) -> Result<usize, Error> {
         let (known, hosted, blocked) = self.with_catalog(|catalog| {
             let hosted = catalog
@@ -123,6 +125,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The node is unknown or already removed.
+    #[boxed]
     pub async fn cancel_node_removal(&self, node: NodeId) -> Result<(), Error> {
         self.propose(Command::ActivateNode { node }).await.map(|_| ())
     }
@@ -132,6 +135,7 @@ impl Cluster {
     ///
     /// # Errors
     /// A node does not support the level, or it is below the current level.
+    #[boxed]
     pub async fn raise_feature_level(&self, level: Option<u32>) -> Result<u32, Error> {
         let level = level.map_or(FeatureLevel::NEWEST, FeatureLevel);
         self.propose(Command::SetFeatureLevel { level }).await?;
@@ -143,6 +147,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The shard or a node is unknown, or a node does not accept replicas.
+    #[boxed]
     pub async fn move_shard(&self, shard: ShardId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let deadline = Instant::now() + self.0.options.call_timeout();
         loop {
@@ -165,6 +170,7 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`move_shard`](Self::move_shard).
+    #[boxed]
     pub async fn reassign_shard(&self, shard: ShardId, order: ReplicaOrder) -> Result<(), Error> {
         self.move_shard(shard, order.nodes.clone()).await?;
         if self.0.shards.supports(FeatureLevel::REPLICA_ORDER) {
@@ -188,6 +194,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The shard is unknown, has no leader now, or has no voter on that node.
+    #[boxed]
     pub async fn transfer_leadership(&self, shard: ShardId, to: NodeId) -> Result<(), Error> {
         let placement = self.with_catalog(|catalog| catalog.placement(shard).cloned());
         let placement = placement.ok_or_else(|| unknown_shard(shard))?;
@@ -232,6 +239,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn rebalance(&self, dry_run: bool) -> Result<Rebalance, Error> {
         let described = self.describe().await;
         let (observations, preferred) = self.with_catalog(|catalog| {
@@ -297,6 +305,7 @@ impl Cluster {
     ///
     /// # Errors
     /// This node is not the group's leader, or the change is rejected.
+    #[boxed]
     pub async fn control(&self, request: ControlShardRequest) -> Result<(), Error> {
         let id = ShardId(request.shard);
         let replica = ReplicaId(request.replica);

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use kontiki_proto::node::status_response::WaitingMove;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::{
     AutopilotMode, Catalog, Command, FeatureLevel, MoveReason, NodeState, plan,
 };
@@ -54,13 +54,14 @@ impl Cluster {
     ///
     /// # Errors
     /// The feature level is too low, or the catalog is unavailable.
+    #[boxed]
     pub async fn set_autopilot(&self, mode: AutopilotMode) -> Result<(), Error> {
         let node = &self.0.shards;
         node.catalog_barrier(node.default_deadline()).await?;
         let (needed, current) = (FeatureLevel::AUTOPILOT, node.feature_level());
         if current >= needed {
             self.propose(Command::SetAutopilot(mode)).await?;
-            Box::pin(node.sync_catalog_all()).await;
+            node.sync_catalog_all().await;
         } else if mode != AutopilotMode::Off {
             let detail = format!(
                 "the autopilot requires feature level {needed}, but the cluster is at {current}: \

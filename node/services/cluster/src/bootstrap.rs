@@ -25,7 +25,7 @@ use tonic::Status;
 
 use super::identity::{Identity, Membership};
 use super::{Cluster, MemberState, is_follower, new_follower};
-use kontiki_shards::{Backoff, Code, Error};
+use kontiki_shards::{Backoff, Code, Error, boxed};
 
 const BACKOFF: Backoff = Backoff::from_millis(100, 2_000);
 /// How long an empty node tries only its configured addresses. A node that was moved to another
@@ -431,6 +431,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The node belongs to another cluster, or is configured for other members.
+    #[boxed]
     pub async fn handle_bootstrap(&self, request: FoundRequest) -> Result<FoundResponse, Status> {
         let local = self.bootstrap_config();
         if request.founding != local {
@@ -461,6 +462,7 @@ impl Cluster {
     }
 
     /// Handles a join request. Any member can do so.
+    #[boxed]
     pub async fn handle_join(&self, request: JoinRequest) -> Result<JoinResponse, Error> {
         let spec = minicbor::decode::<NodeSpec>(&request.spec)
             .map_err(|reason| Error::invalid("spec", reason, "an encoded node specification"))?;

@@ -27,7 +27,7 @@ mod survey;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use kontiki_shards::Tasks;
+use kontiki_shards::{Tasks, boxed};
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
@@ -100,6 +100,7 @@ impl Cluster {
     }
 
     /// Polls all nodes and returns a current description of the cluster.
+    #[boxed]
     pub async fn describe(&self) -> ClusterDescription {
         let started = Instant::now();
         self.poll_peers().await;

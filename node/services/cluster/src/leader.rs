@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kontiki_raft::{ControlError, Shard, Status};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::{Catalog, Command, NodeState, Placement, PlacementVersion, plan};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
@@ -330,6 +331,7 @@ impl Cluster {
     }
 
     /// Transfers all leaderships of this node to other nodes. Called before shutdown.
+    #[boxed]
     pub async fn transfer_leaderships(&self) {
         for shard in self.0.raft.shards() {
             let status = shard.status();

@@ -18,7 +18,7 @@ mod tags;
 use std::sync::Arc;
 
 use kontiki_shards::validation::Validation;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::transaction::TransactionId;
 
@@ -47,6 +47,7 @@ impl Events {
     ///
     /// # Errors
     /// The store does not exist, or the node has no memory left for writes.
+    #[boxed]
     pub async fn append(&self, store: &str, mut appends: Vec<Append>) -> Result<Results, Error> {
         let store = self.store(store).await?;
         let (mut bytes, mut refusals) = (0, Vec::with_capacity(appends.len()));

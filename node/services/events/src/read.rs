@@ -16,7 +16,7 @@ mod tags;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::{Error, Kind, PartitionLocation};
+use kontiki_shards::{Error, Kind, PartitionLocation, boxed};
 use kontiki_state::mutant::{self, Mutant};
 use tokio::time::Instant;
 
@@ -38,6 +38,7 @@ impl Events {
     ///
     /// # Errors
     /// The request is invalid, or the store does not exist or is unavailable.
+    #[boxed]
     pub async fn read(&self, store: &str, read: Read) -> Result<Page, Error> {
         self.query(store, &read, false, Duration::ZERO).await
     }
@@ -87,6 +88,7 @@ impl Events {
     ///
     /// # Errors
     /// The name is invalid, or the store does not exist or is unavailable.
+    #[boxed]
     pub async fn describe_stream(&self, store: &str, stream: &str) -> Result<StreamRow, Error> {
         let read = Read { source: Source::Stream(stream.to_owned()), ..Read::default() };
         let page = self.query(store, &read, true, Duration::ZERO).await?;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, deleted_error};
 pub use kontiki_shards::wire::Skipped;
 use kontiki_shards::wire::{Response, call};
-use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, ProposeOptions, Routing};
+use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, ProposeOptions, Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::read;
@@ -26,6 +26,7 @@ pub use self::plan::Plan;
 ///
 /// # Errors
 /// The batch is not lost, the feature level is too low, or the leader does not respond in time.
+#[boxed]
 pub async fn request(node: &Node, at: PartitionLocation, offset: u64) -> Result<Skipped, Error> {
     node.check_level(check_level)?;
     let request = call::SkipDamaged(at.partition.0, offset);

@@ -1,6 +1,6 @@
 //! Finds and creates event stores.
 
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
 use kontiki_state::catalog::{Catalog, FeatureLevel};
 use kontiki_topics::NewTopic;
 
@@ -35,6 +35,7 @@ impl Events {
     ///
     /// # Errors
     /// The name is invalid or belongs to another kind of topic, or the catalog is unavailable.
+    #[boxed]
     pub async fn create_store(&self, store: &str) -> Result<(), Error> {
         let name = store_name(store);
         let create = NewTopic {
@@ -45,7 +46,7 @@ impl Events {
             if_not_exists: true,
             queue: None,
         };
-        match Box::pin(self.topics.create_topic(create)).await {
+        match self.topics.create_topic(create).await {
             Err(error) if error.kind != Kind::Exists => Err(error),
             Ok(_) | Err(_) => {
                 self.node.catalog_barrier(self.node.default_deadline()).await?;
@@ -58,6 +59,7 @@ impl Events {
     ///
     /// # Errors
     /// The store does not exist, or the topic is not a store.
+    #[boxed]
     pub async fn locate(&self, store: &str) -> Result<PartitionLocation, Error> {
         Ok(self.store(store).await?.location)
     }
@@ -67,8 +69,8 @@ impl Events {
         let look_up = || self.node.catalog.look_up(|catalog| find(catalog, name));
         match look_up() {
             Err(error) if error.kind == Kind::NotFound && name == DEFAULT_STORE => {
-                Box::pin(self.topics.check_auto_creation(name)).await?;
-                Box::pin(self.create_store(name)).await?;
+                self.topics.check_auto_creation(name).await?;
+                self.create_store(name).await?;
                 look_up()
             }
             found => found,

@@ -1,6 +1,6 @@
 //! Changes the limits of streams and deletes them. Each change is an appended event.
 
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 
 use crate::append::{conflict_error, tombstoned_error};
 use crate::event::{METADATA_PREFIX, METADATA_TYPE, NewEvent, TOMBSTONE_TYPE};
@@ -18,6 +18,7 @@ impl Events {
     ///
     /// # Errors
     /// The name or a limit is invalid, the stream is tombstoned, or the store is unavailable.
+    #[boxed]
     pub async fn alter_stream(
         &self,
         store: &str,
@@ -40,6 +41,7 @@ impl Events {
     ///
     /// # Errors
     /// The name is invalid, or the store is unavailable.
+    #[boxed]
     pub async fn delete_stream(
         &self,
         store: &str,

@@ -3,7 +3,7 @@
 
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult};
 use kontiki_shards::wire::{Request, Response, decode, encode};
-use kontiki_shards::{Error, Kind, PartitionLocation, peer_requests};
+use kontiki_shards::{Error, Kind, PartitionLocation, boxed, peer_requests};
 use kontiki_state::catalog::{Catalog, FeatureLevel};
 use kontiki_state::model_mutant::ModelMutant;
 use kontiki_state::partition::events::read::EventIndex;
@@ -120,6 +120,7 @@ impl Events {
     ///
     /// # Errors
     /// The store is unavailable. The events of a store that does not exist are deleted.
+    #[boxed]
     pub async fn visibility(&self, store: &str, keys: &[EventKey]) -> Result<Visibilities, Error> {
         let all = |visibility| Visibilities { head: 0, events: vec![visibility; keys.len()] };
         if self.node.feature_level() < FeatureLevel::EVENT_VISIBILITY {

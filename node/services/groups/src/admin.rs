@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::PeerRequest as _;
-use kontiki_shards::{Error, NameFilter, Routing};
+use kontiki_shards::{Error, NameFilter, Routing, boxed};
 use kontiki_state::catalog::Cluster;
 use kontiki_state::group::GroupSummary;
 use kontiki_storage::id::ShardId;
@@ -29,6 +29,7 @@ impl Groups {
     ///
     /// # Errors
     /// The limit is out of range, or the catalog is not available yet.
+    #[boxed]
     pub async fn list(
         &self,
         after: &str,
@@ -91,6 +92,7 @@ impl Groups {
     ///
     /// # Errors
     /// The group does not exist, or its coordinator is unavailable.
+    #[boxed]
     pub async fn describe(&self, group: &str, routing: Routing) -> Result<GroupDescription, Error> {
         self.call_leader(group, Describe(), routing).await
     }
@@ -99,6 +101,7 @@ impl Groups {
     ///
     /// # Errors
     /// The group has members or does not exist, or its coordinator is unavailable.
+    #[boxed]
     pub async fn delete(&self, group: &str, routing: Routing) -> Result<(), Error> {
         self.call_leader(group, Delete(), routing).await
     }

@@ -1,7 +1,7 @@
 //! Copies committed offsets from the source of mirrors.
 
 use kontiki_log::offsets::{OffsetSpec, Query};
-use kontiki_shards::{Error, ProposeOptions, Retries, Routing};
+use kontiki_shards::{Error, ProposeOptions, Retries, Routing, boxed};
 use kontiki_state::group::{Command, PartitionCommit, Reply};
 use kontiki_state::{Rejection, shard};
 
@@ -15,6 +15,7 @@ impl Groups {
     ///
     /// # Errors
     /// A topic is not a mirror, or a shard is unavailable.
+    #[boxed]
     pub async fn copy_offsets(
         &self,
         group: &str,
@@ -30,7 +31,7 @@ impl Groups {
         let commits: Result<Vec<PartitionCommit>, Error> =
             self.resolve_offsets(offsets)?.into_iter().collect();
         let (mut offsets, mut is_lowered) = (commits?, false);
-        let ends = Box::pin(self.log.list_offsets(queries, Routing::Forward)).await?;
+        let ends = self.log.list_offsets(queries, Routing::Forward).await?;
         for (commit, end) in offsets.iter_mut().zip(ends) {
             if !self.node.catalog.settings_of(commit.topic_partition.topic).is_mirror {
                 return Err(Rejection::NotAMirror.into());

@@ -1,7 +1,7 @@
 //! Forwards members' join, heartbeat and leave requests to the group coordinator, and authorizes
 //! their topic patterns.
 
-use kontiki_shards::{Code, Error, Kind, Routing};
+use kontiki_shards::{Code, Error, Kind, Routing, boxed};
 
 use crate::Groups;
 use crate::coordinator::{CoordinatorRequest, CoordinatorResponse, GroupRejection, Pattern};
@@ -15,6 +15,7 @@ impl Groups {
     ///
     /// # Errors
     /// The coordinator rejects the request or is unavailable.
+    #[boxed]
     pub async fn call_coordinator(
         &self,
         group: &str,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::configs::SESSION_TIMEOUT;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::Instant;
@@ -404,6 +404,7 @@ impl Membership {
     ///
     /// # Errors
     /// The coordinator is unavailable.
+    #[boxed]
     pub async fn leave(self) -> Result<(), Error> {
         let Self { groups, join, connection, resumes, .. } = self;
         if resumes && connection == 0 {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_log::offsets::{Backlog, FoundOffset, OffsetSpec, Query, Unread};
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, NameFilter, Routing};
+use kontiki_shards::{Code, Error, Kind, NameFilter, Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::{ShardId, TopicId};
@@ -96,6 +96,7 @@ impl Groups {
     ///
     /// # Errors
     /// There are too many offsets, or the coordinator rejects the committer. Nothing is committed.
+    #[boxed]
     pub async fn commit(
         &self,
         group: &str,
@@ -143,6 +144,7 @@ impl Groups {
     ///
     /// # Errors
     /// The group's coordinator is unavailable.
+    #[boxed]
     pub async fn committed(
         &self,
         group: &str,
@@ -213,6 +215,7 @@ impl Groups {
     ///
     /// # Errors
     /// The group has members or does not exist, or its coordinator is unavailable.
+    #[boxed]
     pub async fn delete_offsets(
         &self,
         group: &str,
@@ -231,6 +234,7 @@ impl Groups {
     /// # Errors
     /// The group does not exist, or its coordinator is unavailable. The group has members that are
     /// not consumers, or any members below feature level 8.
+    #[boxed]
     pub async fn delete_unsubscribed_offsets(
         &self,
         group: &str,
@@ -238,7 +242,7 @@ impl Groups {
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
         if self.node.feature_level() < FeatureLevel::MIXED_GROUPS {
-            return Box::pin(self.delete_offsets(group, partitions, routing)).await;
+            return self.delete_offsets(group, partitions, routing).await;
         }
         let resolved = self.locate_partitions(&partitions);
         let existing = resolved.iter().flatten().copied().collect();
@@ -262,6 +266,7 @@ impl Groups {
     ///
     /// # Errors
     /// The group's coordinator is unavailable.
+    #[boxed]
     pub async fn lag(
         &self,
         group: &str,

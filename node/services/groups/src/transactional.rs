@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_shards::{Code, Error, Kind, Routing};
+use kontiki_shards::{Code, Error, Kind, Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::OFFSETS_MAX;
 
@@ -21,6 +21,7 @@ impl Groups {
     /// # Errors
     /// There are too many offsets, the feature level is too low, or the coordinator rejects the
     /// committer or is unavailable.
+    #[boxed]
     pub async fn validate_transactional(
         &self,
         group: &str,
@@ -34,6 +35,7 @@ impl Groups {
     ///
     /// # Errors
     /// Also fails if the group has members and `by` names none.
+    #[boxed]
     pub async fn validate_unit(
         &self,
         group: &str,
@@ -66,6 +68,7 @@ impl Groups {
     ///
     /// # Errors
     /// The group's coordinator is unavailable.
+    #[boxed]
     pub async fn committed_stable(
         &self,
         group: &str,
@@ -93,6 +96,7 @@ impl Groups {
     /// # Errors
     /// Like [`commit`](Self::commit). Also fails if a transaction has a pending offset in one of
     /// the partitions, because its commit would undo the reset.
+    #[boxed]
     pub async fn reset(
         &self,
         group: &str,
@@ -101,7 +105,7 @@ impl Groups {
         // `commit` reports an excess of offsets.
         let wanted = offsets.iter().take(OFFSETS_MAX).map(|it| (it.topic.clone(), it.partition));
         let wanted = Some(wanted.collect());
-        let found = Box::pin(self.committed_stable(group, wanted, Routing::Forward)).await?;
+        let found = self.committed_stable(group, wanted, Routing::Forward).await?;
         if let Some((Position { topic, partition, .. }, _)) = found.iter().find(|it| it.1) {
             let detail = format!(
                 "group {group:?} has a pending offset in {topic}/{partition}, which would replace \

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 pub use kontiki_filter::Meta;
 pub use kontiki_shards::filters::{ScanFilter, YieldBudget};
-use kontiki_shards::{Error, NameFilter, Routing};
+use kontiki_shards::{Error, NameFilter, Routing, boxed};
 use tokio::time::Instant;
 
 pub use self::cursor::PARTITIONS_MAX;
@@ -42,6 +42,7 @@ impl Log {
     ///
     /// # Errors
     /// The request is invalid, the topic or partition does not exist, or no partition is available.
+    #[boxed]
     pub async fn browse(
         self: &Arc<Self>,
         browse: &Browse,

@@ -6,7 +6,7 @@ use kontiki_records::{
 };
 use kontiki_shards::headers::reserved;
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, ProposeOptions, Retries, batch};
+use kontiki_shards::{Code, Error, Kind, ProposeOptions, Retries, batch, boxed};
 pub use kontiki_state::partition::mirror::MirrorReply;
 use kontiki_state::partition::mirror::{AppendMirrored, BATCHES_MAX, MirroredBatch};
 use kontiki_state::{partition, shard};
@@ -42,6 +42,7 @@ impl Log {
     ///
     /// # Errors
     /// The topic is not a mirror of the source, a batch is invalid, or the shard is unavailable.
+    #[boxed]
     pub async fn append_mirror(&self, range: MirrorRange) -> Result<MirrorReply, Error> {
         let MirrorRange { topic, source, partition: number, start, batches, .. } = range;
         let about = |error: Error| error.about(format_args!("{topic}/{number}"));

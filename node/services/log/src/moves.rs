@@ -19,7 +19,7 @@ pub(crate) async fn follow<I: Copy, T, F: Future<Output = Parts<T>>>(
     request: impl Fn(ShardId, Vec<(PartitionId, I)>) -> F,
 ) -> Parts<T> {
     let mut results = spread(request(shard, items.to_vec()).await, items.len())?;
-    while results.iter().any(is_moved) && Box::pin(node.await_move(deadline)).await {
+    while results.iter().any(is_moved) && node.await_move(deadline).await {
         let mut by_shard: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
         for index in (0..items.len()).filter(|index| is_moved(&results[*index])) {
             by_shard.entry(node.shard_of(items[index].0, shard)).or_default().push(index);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{Counting, Isolation};
-use kontiki_shards::{Error, Routing, wire};
+use kontiki_shards::{Error, Routing, boxed, wire};
 use kontiki_state::partition::read;
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use tokio::time::Instant;
@@ -135,6 +135,7 @@ impl Log {
     ///
     /// # Errors
     /// There are no queries, or more than [`bounds::PARTITIONS_MAX`].
+    #[boxed]
     pub async fn list_offsets(
         &self,
         queries: Vec<Query>,
@@ -145,6 +146,7 @@ impl Log {
 
     /// Counts the records in any number of ranges, and returns the results in the same order. An
     /// empty range needs no request.
+    #[boxed]
     pub async fn backlogs(
         &self,
         ranges: Vec<Unread>,

@@ -1,7 +1,7 @@
 //! Lists the idempotent producers that a partition tracks.
 
-use kontiki_shards::Error;
 use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::{Error, boxed};
 use kontiki_state::partition::transaction::OpenTransaction;
 use kontiki_state::partition::{PartitionState, ProducerState, read};
 use kontiki_storage::id::ProducerId;
@@ -45,6 +45,7 @@ impl Log {
     ///
     /// # Errors
     /// The partition does not exist or is moving, or another node leads it.
+    #[boxed]
     pub async fn describe_producers(
         &self,
         topic: &str,

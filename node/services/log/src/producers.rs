@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kontiki_shards::{Error, RetryPolicy};
+use kontiki_shards::{Error, RetryPolicy, boxed};
 use kontiki_state::catalog::{Command, Reply};
 use tokio::sync::Mutex;
 
@@ -22,6 +22,7 @@ impl Log {
     ///
     /// # Errors
     /// The catalog is unavailable, or the id or epoch is invalid.
+    #[boxed]
     pub async fn init_producer(&self, current: Option<(u64, u32)>) -> Result<(u64, u32), Error> {
         let Some((id, epoch)) = current else {
             return Ok((self.new_producer_id().await?, 0));

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::partition;
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;
@@ -28,6 +28,7 @@ impl Log {
     ///
     /// # Errors
     /// Fails if `targets` is empty or has more than [`bounds::PARTITIONS_MAX`] entries.
+    #[boxed]
     pub async fn delete_records(
         &self,
         targets: Vec<DeleteTarget>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_shards::wire::{QueueCounts, call};
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
 use kontiki_state::catalog::{AlterTopic, Catalog, FeatureLevel, Topic, host};
 use kontiki_state::queue::{Command, QueueSettings, Reply};
 use kontiki_state::rejection::{Rejection, StoreOperation};
@@ -160,7 +160,7 @@ impl Queues {
     /// Whether a transient queue is in the catalog, although its leader reports it as deleted.
     async fn is_closed(self: &Arc<Self>, name: &str) -> bool {
         self.queue(name).is_ok_and(|(_, settings)| settings.is_transient())
-            && Box::pin(self.describe_queue(name)).await.is_err_and(|it| it.kind == Kind::NotFound)
+            && self.describe_queue(name).await.is_err_and(|it| it.kind == Kind::NotFound)
     }
 
     /// Changes a queue's settings and returns all its settings. If a name is in both `set` and
@@ -224,6 +224,7 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown queue, or its leader does not respond in time.
+    #[boxed]
     pub async fn describe_queue(self: &Arc<Self>, name: &str) -> Result<Description, Error> {
         let CatalogQueue { topic, queue } = self.catalog_queue(name).await?;
         let at = topic.partitions.first().ok_or_else(|| unknown_queue(name))?;
@@ -282,6 +283,7 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown queue, or catalog unavailable.
+    #[boxed]
     pub async fn delete_queue(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let id = self.catalog_queue(name).await?.topic.topic;
         let deleted = self.topics.delete_by_id(id, name, self.node.default_deadline()).await;
@@ -296,6 +298,7 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown queue, or timeout; after a timeout, some messages may have been removed.
+    #[boxed]
     pub async fn purge_queue(
         self: &Arc<Self>,
         name: &str,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
 use kontiki_shards::wire::{QueueCounts, call};
-use kontiki_shards::{Error, NameFilter};
+use kontiki_shards::{Error, NameFilter, boxed};
 use kontiki_state::catalog::{FeatureLevel, PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
@@ -78,6 +78,7 @@ impl Queues {
     ///
     /// # Errors
     /// `limit` is out of range, or the catalog is not loaded yet.
+    #[boxed]
     pub async fn list_queues(
         self: &Arc<Self>,
         list: List,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::FeatureLevel;
 
 use crate::messages::origin::{first_queue, origin};
@@ -21,6 +21,7 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown queue, or its leader does not respond in time.
+    #[boxed]
     pub async fn origins(
         self: &Arc<Self>,
         redrive: &Redrive,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::Error;
 use kontiki_shards::wire::{self, call};
+use kontiki_shards::{Error, boxed};
 use kontiki_storage::id::{PartitionId, ShardId};
 
 use crate::limits::MESSAGES_MAX;
@@ -59,6 +59,7 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown queue, `max` out of range, or no leader in time.
+    #[boxed]
     pub async fn peek(
         self: &Arc<Self>,
         queue: &str,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kontiki_shards::filters::ScanFilter;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::call;
-use kontiki_shards::{Backoff, Code, Error, Kind, NameFilter, Node, PartitionLocation};
+use kontiki_shards::{Backoff, Code, Error, Kind, NameFilter, Node, PartitionLocation, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
 pub use kontiki_state::filter::Language;
@@ -107,6 +107,7 @@ impl Queues {
     /// # Errors
     /// Unknown source or target queue, invalid filter, reserved header name, another redrive of the
     /// queue is still running, or no leader in time.
+    #[boxed]
     pub async fn start_redrive(
         self: &Arc<Self>,
         mut redrive: Redrive,
@@ -133,6 +134,7 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown queue, or no leader in time.
+    #[boxed]
     pub async fn redrives(self: &Arc<Self>, queue: &str) -> Result<Vec<Task>, Error> {
         let (location, _) = self.queue(queue)?;
         let request = call::Redrives(location.partition.0);
@@ -146,6 +148,7 @@ impl Queues {
     ///
     /// # Errors
     /// As [`Broker::redrives`]; or the redrive does not exist or is no longer retained.
+    #[boxed]
     pub async fn describe_redrive(
         self: &Arc<Self>,
         queue: &str,
@@ -166,6 +169,7 @@ impl Queues {
     ///
     /// # Errors
     /// As [`Broker::describe_redrive`].
+    #[boxed]
     pub async fn cancel_redrive(
         self: &Arc<Self>,
         queue: &str,
@@ -181,6 +185,7 @@ impl Queues {
     ///
     /// # Errors
     /// As [`Broker::start_redrive`].
+    #[boxed]
     pub async fn redrive(
         self: &Arc<Self>,
         redrive: Redrive,
@@ -249,6 +254,7 @@ impl RedriveHandle {
     ///
     /// # Errors
     /// No leader in time; the redrive keeps running.
+    #[boxed]
     pub async fn cancel(&self) -> Result<(), Error> {
         self.queues.cancel_redrive(&self.queue, self.number).await.map(drop)
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_formats::convert::Patch;
-use kontiki_shards::{Code, Error};
+use kontiki_shards::{Code, Error, boxed};
 use kontiki_state::catalog::schemas::{
     self as stored, Change, Configs, Converter, Registry, Selector, check_converter, check_subject,
 };
@@ -18,6 +18,7 @@ impl Schemas {
     /// # Errors
     /// The versions do not exist, are in the wrong state or are in use, the subject is read-only,
     /// or the catalog is unavailable.
+    #[boxed]
     pub async fn delete(
         &self,
         subject: &str,
@@ -41,6 +42,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The name is invalid, the mode forbids the change, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_config(
         &self,
         subject: &str,
@@ -68,6 +70,7 @@ impl Schemas {
     /// # Errors
     /// The converter is invalid, the subject has no live version or is read-only, a limit is
     /// reached, or the catalog is unavailable.
+    #[boxed]
     pub async fn set_converter(
         self: &Arc<Self>,
         subject: &str,
@@ -90,6 +93,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The converter does not exist, the subject is read-only, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_converter(&self, subject: &str, from: &str, to: &str) -> Result<(), Error> {
         check_subject(subject)?;
         let converter =

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use kontiki_formats::Schema;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::FeatureLevel;
 
 use crate::Schemas;
@@ -17,6 +17,7 @@ impl Schemas {
     ///
     /// # Errors
     /// A live version cannot be enforced, or the catalog is unavailable.
+    #[boxed]
     pub async fn check_enforceable(self: &Arc<Self>, subject: &str) -> Result<(), Error> {
         let (subject, deadline) = (subject.to_owned(), self.node.default_deadline());
         self.node.ensure_current_catalog(deadline).await?;

@@ -45,7 +45,7 @@ impl<'a> Proposal<'a> {
         if Instant::now() >= self.deadline {
             return Err(self.failure(Error { kind: Kind::Unavailable, ..refusal }));
         }
-        let caught_up = Box::pin(self.node.catalog_barrier(self.deadline)).await;
+        let caught_up = self.node.catalog_barrier(self.deadline).await;
         caught_up.map_err(|error| self.failure(error))?;
         self.seen = self.node.catalog.read(Catalog::version);
         Ok(None)
@@ -61,7 +61,7 @@ impl<'a> Proposal<'a> {
 
     /// Waits until no node can serve the state from before the change.
     pub(crate) async fn finish(self) {
-        Box::pin(self.node.sync_catalog_all()).await;
+        self.node.sync_catalog_all().await;
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_shards::{Error, NameFilter};
+use kontiki_shards::{Error, NameFilter, boxed};
 use kontiki_state::catalog::schemas::{
     self as stored, Configs, Converter, Guid, Registry, Selector, check_subject,
 };
@@ -22,6 +22,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The schema does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn get(
         &self,
         key: SchemaKey,
@@ -34,7 +35,7 @@ impl Schemas {
             return Ok(found);
         }
         // Another node may have shown the id before its registration was acknowledged.
-        Box::pin(self.node.catalog_barrier(deadline)).await?;
+        self.node.catalog_barrier(deadline).await?;
         self.find(key, subject, readable).ok_or_else(|| unknown_schema(key))
     }
 
@@ -43,6 +44,7 @@ impl Schemas {
     ///
     /// # Errors
     /// This node's copy of the catalog lacks the schema, or the node is overloaded.
+    #[boxed]
     pub async fn serialized(self: &Arc<Self>, guid: Guid) -> Result<Option<String>, Error> {
         let serialize = move |schemas: &Self| schemas.compiled(guid).map(|it| it.serialized());
         self.on_worker(self.node.default_deadline(), serialize).await
@@ -52,6 +54,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The subject or version does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn version(
         &self,
         subject: &str,
@@ -70,6 +73,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The subject does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Vec<Version>, Error> {
         self.catch_up().await?;
         let rows = self.registry(|registry| Self::rows(registry, subject, with_deleted))?;
@@ -81,6 +85,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The subject or version does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn referenced_by(
         &self,
         subject: &str,
@@ -98,6 +103,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn subjects(
         &self,
         page: &Subjects,
@@ -115,6 +121,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn summaries(&self, visible: &NameFilter) -> Result<Vec<SubjectSummary>, Error> {
         self.catch_up().await?;
         Ok(self.registry(|registry| {
@@ -138,6 +145,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn list(
         &self,
         page: &Subjects,
@@ -162,6 +170,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The name is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn config(&self, subject: &str) -> Result<Configs, Error> {
         if !subject.is_empty() {
             check_subject(subject)?;
@@ -174,6 +183,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The subject does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn converters(&self, subject: &str) -> Result<Vec<Converter>, Error> {
         self.catch_up().await?;
         self.registry(|registry| Ok(registry.require_subject(subject, true)?.converters()))

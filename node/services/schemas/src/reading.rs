@@ -112,7 +112,7 @@ impl ValueReader {
     pub async fn refresh(&mut self, with_barrier: bool) -> Result<(), Error> {
         let node = &self.schemas.node;
         match with_barrier {
-            true => Box::pin(node.catalog_barrier(node.default_deadline())).await?,
+            true => node.catalog_barrier(node.default_deadline()).await?,
             false => node.ensure_current_catalog(node.default_deadline()).await?,
         }
         self.reload();

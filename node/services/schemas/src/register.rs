@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kontiki_formats::Schema;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::schemas::{
     self as stored, Admission, Change, Config, Mode, NewVersion, Selector, check_subject,
 };
@@ -23,6 +23,7 @@ impl Schemas {
     /// # Errors
     /// The schema is invalid or incompatible, the mode forbids the change, an id, version or label
     /// is taken, a limit is reached, or the catalog is unavailable.
+    #[boxed]
     pub async fn register(self: &Arc<Self>, registration: Registration) -> Result<Version, Error> {
         check_subject(&registration.subject)?;
         let registration = Arc::new(registration);
@@ -119,6 +120,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The schema is invalid, `against` does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn check(
         self: &Arc<Self>,
         subject: &str,
@@ -149,6 +151,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The schema is invalid, the subject does not have it, or the catalog is unavailable.
+    #[boxed]
     pub async fn lookup(
         self: &Arc<Self>,
         subject: &str,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_formats::Format;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 
 use crate::Schemas;
 
@@ -62,6 +62,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The text does not match the schema, the schema was deleted, or the node is busy.
+    #[boxed]
     pub async fn encode(
         self: &Arc<Self>,
         schema: DestinationSchema,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_shards::{Code, Error, Kind, RetryPolicy};
+use kontiki_shards::{Code, Error, Kind, RetryPolicy, boxed};
 use kontiki_state::catalog::{AlterTopic, Command, Reply, Topic};
 use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;
@@ -20,6 +20,7 @@ impl Topics {
     /// # Errors
     /// Fails if the topic does not exist or is a queue, a setting is invalid, or the catalog is
     /// unavailable.
+    #[boxed]
     pub async fn alter_topic(
         &self,
         topic: &str,
@@ -56,6 +57,7 @@ impl Topics {
     /// # Errors
     /// Fails if the topic or queue does not exist or was modified concurrently, or if the catalog
     /// is unavailable.
+    #[boxed]
     pub async fn apply_alter(
         &self,
         name: &str,

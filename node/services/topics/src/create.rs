@@ -1,6 +1,6 @@
 //! Creates topics and adds partitions: first in the catalog, then on the shards.
 
-use kontiki_shards::{Code, Error, Kind, RetryOutcome, RetryPolicy};
+use kontiki_shards::{Code, Error, Kind, RetryOutcome, RetryPolicy, boxed};
 use kontiki_state::catalog::{
     Command, CreateTopic, FeatureLevel, PartitionPlacement, Reply, RequestId, Topic, validate_new,
 };
@@ -66,8 +66,9 @@ impl Topics {
     /// # Errors
     /// The topic exists, the name or a setting is invalid, a limit is reached, or the catalog is
     /// unavailable.
+    #[boxed]
     pub async fn create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
-        Box::pin(self.create_topic_with_configs(create, None)).await
+        self.create_topic_with_configs(create, None).await
     }
 
     /// Like [`create_topic`](Self::create_topic). `kafka_configs` is present if a Kafka client
@@ -75,6 +76,7 @@ impl Topics {
     ///
     /// # Errors
     /// As [`create_topic`](Self::create_topic).
+    #[boxed]
     pub async fn create_topic_with_configs(
         &self,
         create: NewTopic,
@@ -95,6 +97,7 @@ impl Topics {
     ///
     /// # Errors
     /// As [`create_topic`](Self::create_topic).
+    #[boxed]
     pub async fn create_located(
         &self,
         create: NewTopic,
@@ -227,6 +230,7 @@ impl Topics {
     ///
     /// # Errors
     /// The topic does not exist, `total` is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn add_partitions(
         &self,
         topic: &str,

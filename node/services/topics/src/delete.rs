@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
-use kontiki_shards::{Code, Error, RetryOutcome, RetryPolicy};
+use kontiki_shards::{Code, Error, RetryOutcome, RetryPolicy, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{Command, PartitionPlacement, Reply, Topic};
 use kontiki_storage::id::TopicId;
@@ -18,6 +18,7 @@ impl Topics {
     ///
     /// # Errors
     /// The topic does not exist or is a queue, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
         let node = &self.node;
         let deadline = node.default_deadline();
@@ -32,6 +33,7 @@ impl Topics {
     ///
     /// # Errors
     /// No topic has this id, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_by_id(
         &self,
         id: TopicId,

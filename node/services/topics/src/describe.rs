@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::stream::{StreamExt as _, iter};
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::PartitionPlacement;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ impl Topics {
     ///
     /// # Errors
     /// No topic or queue has this name.
+    #[boxed]
     pub async fn describe_topic(&self, topic: &str) -> Result<TopicDescription, Error> {
         self.describe_topic_until(topic, self.node.default_deadline()).await
     }
@@ -28,6 +29,7 @@ impl Topics {
     ///
     /// # Errors
     /// No topic or queue has this name.
+    #[boxed]
     pub async fn describe_topic_until(
         &self,
         topic: &str,
@@ -60,6 +62,7 @@ impl Topics {
     ///
     /// # Errors
     /// The topic does not exist or is a queue.
+    #[boxed]
     pub async fn topic_settings(&self, topic: &str) -> Result<(Vec<Setting>, KafkaConfigs), Error> {
         let inspect = |topic: &kontiki_state::catalog::Topic| {
             require_topic(topic, "use DescribeQueue (kontiki queue describe)")

@@ -1,6 +1,6 @@
 //! Creates, updates and promotes mirrors: topics that copy those of a Kafka cluster.
 
-use kontiki_shards::{Code, Error, Kind, NameFilter};
+use kontiki_shards::{Code, Error, Kind, NameFilter, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{AlterTopic, FeatureLevel, Topic};
 use kontiki_state::settings::{KafkaConfigs, MirrorOf, Overrides};
@@ -43,6 +43,7 @@ impl Topics {
     /// # Errors
     /// The topic exists and is not a mirror of the source, the feature level is too low, a setting
     /// is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn sync_mirror(&self, spec: MirrorSpec) -> Result<(), Error> {
         let MirrorSpec { topic: new, source, reset, mut kafka_configs } = spec;
         if !(1..=SOURCE_BYTES_MAX).contains(&source.len()) {
@@ -72,9 +73,9 @@ impl Topics {
             validate_only: new.validate_only,
             queue: None,
         };
-        Box::pin(self.apply_alter(&new.topic, alter, deadline)).await?;
+        self.apply_alter(&new.topic, alter, deadline).await?;
         if new.partitions as usize > partitions {
-            Box::pin(self.add_partitions(&new.topic, new.partitions, new.validate_only)).await?;
+            self.add_partitions(&new.topic, new.partitions, new.validate_only).await?;
         }
         Ok(())
     }
@@ -83,6 +84,7 @@ impl Topics {
     ///
     /// # Errors
     /// The catalog is unavailable, or the feature level is too low.
+    #[boxed]
     pub async fn list_mirrors(
         &self,
         after: &str,
@@ -107,6 +109,7 @@ impl Topics {
     ///
     /// # Errors
     /// The topic was never a mirror, or the catalog or a partition is unavailable.
+    #[boxed]
     pub async fn promote_mirror(&self, name: &str) -> Result<(), Error> {
         let deadline = self.node.default_deadline();
         let inspect = |it: &Topic| it.overrides.mirror.is_some().then_some(it.topic);
@@ -123,7 +126,7 @@ impl Topics {
             validate_only: false,
             queue: None,
         };
-        Box::pin(self.apply_alter(name, alter, deadline)).await.map(drop)
+        self.apply_alter(name, alter, deadline).await.map(drop)
     }
 
     /// Checks that a topic is a mirror that is not promoted, and has `source` if that is given.

@@ -1,6 +1,6 @@
 //! Delays the automatic creation of a topic after its creation with settings was refused.
 
-use kontiki_shards::{Code, Error, Kind, RetryPolicy};
+use kontiki_shards::{Code, Error, Kind, RetryPolicy, boxed};
 use kontiki_state::catalog::{Command, FeatureLevel, validate_new};
 
 use crate::Topics;
@@ -11,6 +11,7 @@ impl Topics {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn delay_auto_creation(&self, topic: &str) -> Result<(), Error> {
         let (node, level) = (&self.node, self.node.feature_level());
         if validate_new(topic, None, level).is_err() {
@@ -36,6 +37,7 @@ impl Topics {
     ///
     /// # Errors
     /// Its creation was refused recently, or the catalog is unavailable.
+    #[boxed]
     pub async fn check_auto_creation(&self, topic: &str) -> Result<(), Error> {
         let node = &self.node;
         // Another node may have reported the refusal just now.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Response, Size, call};
-use kontiki_shards::{Error, NameFilter, Node, check_corruption};
+use kontiki_shards::{Error, NameFilter, Node, boxed, check_corruption};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_state::partition::{PartitionState, read};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -18,6 +18,7 @@ impl Topics {
     ///
     /// # Errors
     /// The shard's leader is unavailable.
+    #[boxed]
     pub async fn read_sizes(
         &self,
         shard: ShardId,
@@ -80,6 +81,7 @@ pub struct LocalTopicSize {
 
 impl Topics {
     /// Returns the local sizes of all topics that pass `filter`, sorted by name. Excludes queues.
+    #[boxed]
     pub async fn local_sizes(&self, filter: &NameFilter) -> Vec<LocalTopicSize> {
         let is_selected = |topic: &&Topic| topic.queue.is_none() && filter.allows(&topic.name);
         let placements: Vec<(String, Vec<PartitionPlacement>)> =

@@ -23,7 +23,7 @@ mod wire;
 use std::sync::Arc;
 
 use kontiki_events::event::STREAM_BYTES_MAX;
-use kontiki_shards::{Backoff, Code, Error, Kind, Node};
+use kontiki_shards::{Backoff, Code, Error, Kind, Node, boxed};
 use kontiki_state::catalog::FeatureLevel;
 pub use kontiki_state::queue::tracking::{Step, StepKind};
 use tokio::sync::Semaphore;
@@ -59,6 +59,7 @@ impl Tracking {
     /// # Errors
     /// The query is invalid, its topic does not exist, the cluster's feature level is too low, or
     /// this node runs too many searches. An unavailable shard causes only a warning.
+    #[boxed]
     pub async fn find(&self, query: &Query, visible: &Visibility) -> Result<Report, Error> {
         validate(query)?;
         let busy = |_| Error::throttled("of concurrent searches", SEARCHES_MAX, RETRY_AFTER_MS);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, NameFilter};
+use kontiki_shards::{Error, NameFilter, boxed};
 use kontiki_state::group::TopicPartition;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{Decider, KeyState, Origin, Transaction};
@@ -87,6 +87,7 @@ impl Transactions {
     /// # Errors
     /// The transaction does not exist, has the opposite outcome or is not prepared, or a shard is
     /// unavailable.
+    #[boxed]
     pub async fn decide_transaction(
         self: &Arc<Self>,
         id: TransactionId,
@@ -127,6 +128,7 @@ impl Transactions {
     ///
     /// # Errors
     /// The transaction does not exist or has expired, or its coordinator is unavailable.
+    #[boxed]
     pub async fn describe_transaction(&self, id: TransactionId) -> Result<TransactionInfo, Error> {
         self.check_id(id)?;
         let row = self.read_transaction(id).await?;
@@ -138,6 +140,7 @@ impl Transactions {
     ///
     /// # Errors
     /// The name is invalid, or the key's shard is unavailable.
+    #[boxed]
     pub async fn describe_key(&self, name: &str) -> Result<Option<KeyInfo>, Error> {
         let row = self.read_key(self.shard_of("idempotency key", name)?, name).await?;
         Ok(row.map(|row| {
@@ -155,6 +158,7 @@ impl Transactions {
     /// # Errors
     /// The limit is out of range, or a shard is unavailable. A partial list is never returned,
     /// because a client that recovers from a crash must see all its prepared units.
+    #[boxed]
     pub async fn list_transactions(
         &self,
         list: ListTransactions,
@@ -194,6 +198,7 @@ impl Transactions {
     ///
     /// # Errors
     /// The name is invalid, or its coordinator is unavailable.
+    #[boxed]
     pub async fn describe_transactional_id(
         &self,
         name: &str,
@@ -208,6 +213,7 @@ impl Transactions {
     ///
     /// # Errors
     /// One of those shards is unavailable, or too many ids match.
+    #[boxed]
     pub async fn list_transactional_ids(
         &self,
         visible: &NameFilter,

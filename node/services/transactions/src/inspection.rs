@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_shards::{Error, NameFilter};
+use kontiki_shards::{Error, NameFilter, boxed};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::transaction::{Target, Transaction};
 use kontiki_storage::id::ShardId;
@@ -78,6 +78,7 @@ impl Transactions {
     ///
     /// # Errors
     /// The cluster's feature level has no transactions.
+    #[boxed]
     pub async fn oldest(&self, visible: &NameFilter) -> Result<Oldest, Error> {
         let shards: Vec<u32> = self.serving_shards()?.iter().map(|shard| shard.0).collect();
         let read = |shard| self.first_unfinished(shard);
@@ -93,6 +94,7 @@ impl Transactions {
     }
 
     /// Reads the holdings of a transaction. Those in deleted topics and queues are left out.
+    #[boxed]
     pub async fn inspect(&self, transaction: TransactionInfo) -> Inspection {
         let id = transaction.id;
         let read = |shard| self.query(shard, ListTargets(id));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use kontiki_groups::coordinator::Committer;
 use kontiki_groups::offsets::{Offset, ValidatedOffsets};
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::group::{Expected, StageOffsets, TopicPartition};
 use kontiki_state::partition::ProducerEpoch;
@@ -50,6 +50,7 @@ impl Transactions {
     ///
     /// # Errors
     /// The name or timeout is invalid, `current` is fenced, or a shard is unavailable.
+    #[boxed]
     pub async fn init_transactions(
         &self,
         name: &str,
@@ -84,6 +85,7 @@ impl Transactions {
     ///
     /// # Errors
     /// The producer is fenced, a limit is reached, or a shard is unavailable.
+    #[boxed]
     pub async fn add_partitions_to_transaction(
         &self,
         name: &str,
@@ -169,6 +171,7 @@ impl Transactions {
     ///
     /// # Errors
     /// A name is invalid, the producer is fenced, or its coordinator is unavailable.
+    #[boxed]
     pub async fn add_group_to_transaction(
         &self,
         name: &str,
@@ -185,6 +188,7 @@ impl Transactions {
     ///
     /// # Errors
     /// The producer is fenced, the group rejects the committer, or a shard is unavailable.
+    #[boxed]
     pub async fn commit_transactional_offsets(
         &self,
         name: &str,
@@ -234,6 +238,7 @@ impl Transactions {
     /// # Errors
     /// The producer is fenced or has no such transaction, or a shard is unavailable. With
     /// [`Kind::Unknown`], the decision may stand; repeating the request is safe.
+    #[boxed]
     pub async fn end_transaction(
         self: &Arc<Self>,
         name: &str,
@@ -326,7 +331,7 @@ impl Transactions {
     }
 
     async fn spare_producer_id(&self) -> Result<ProducerId, Error> {
-        let (id, _) = Box::pin(self.log.init_producer(None)).await.map_err(definite)?;
+        let (id, _) = self.log.init_producer(None).await.map_err(definite)?;
         Ok(ProducerId(id))
     }
 

@@ -100,7 +100,7 @@ impl Transactions {
             return Ok(());
         }
         let raise = partition::Command::RaiseLevel { level };
-        Box::pin(self.node.call_partitions(shard, raise, deadline)).await.map_err(definite)?;
+        self.node.call_partitions(shard, raise, deadline).await.map_err(definite)?;
         raised().insert((shard, level));
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_events::UnitAppend;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::transaction::KeyClaim;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
@@ -42,6 +42,7 @@ impl Transactions {
     /// # Errors
     /// With [`Kind::Unknown`], the unit may be committed. With any other kind, none of its writes
     /// is or will be visible.
+    #[boxed]
     pub async fn commit_unit(self: &Arc<Self>, unit: Unit) -> Result<UnitOutcome, Error> {
         let started = Instant::now();
         let key = unit.key.map(|key| self.claim(key)).transpose()?;
@@ -57,6 +58,7 @@ impl Transactions {
     ///
     /// # Errors
     /// The unit has no idempotency key, or is refused. With [`Kind::Unknown`], it may be prepared.
+    #[boxed]
     pub async fn prepare_unit(self: &Arc<Self>, unit: Unit) -> Result<UnitOutcome, Error> {
         let expected = "a key, by which the prepared unit of work can be found after a crash";
         let key =

@@ -61,7 +61,8 @@ impl Nats {
         }
         let started = Instant::now();
         let first = children.process(&name(0))?;
-        let admin = context(first.wait_ready(READY_TIMEOUT, || connect(ports[0])).await?);
+        let ready = first.wait_ready(READY_TIMEOUT, || connect(ports[0])).await;
+        let admin = context(children.check().and(ready)?);
         let mut nats = Self { children, ports, admin, leader: 0 };
         while let Err(error) = nats.create("ready", Kind::Log).await {
             nats.children.check()?;

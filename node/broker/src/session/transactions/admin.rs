@@ -1,7 +1,7 @@
 //! Decides, describes and lists transactions, idempotency keys and transactional ids.
 
 use kontiki_access::{Kind, Right};
-use kontiki_shards::{Error, Kind as ErrorKind};
+use kontiki_shards::{Error, Kind as ErrorKind, boxed};
 use kontiki_transactions::admin::{
     KeyInfo, ListTransactions, TransactionInfo, TransactionalIdInfo,
 };
@@ -19,6 +19,7 @@ impl Session {
     /// # Errors
     /// The transaction does not exist, has the opposite outcome or is not prepared, or a shard is
     /// unavailable.
+    #[boxed]
     pub async fn decide_transaction(
         &self,
         id: TransactionId,
@@ -28,13 +29,13 @@ impl Session {
         let detail = || format!("decision={decision:?}");
         let call = Call::new(&self.caller, verb, &id.to_string(), detail);
         let mut call = call.ensure(self.caller.admit())?;
-        let found = match Box::pin(service.describe_transaction(id)).await {
+        let found = match service.describe_transaction(id).await {
             Ok(found) => found,
             Err(error) => return call.finish(Err(error)),
         };
         call.set_detail(&format!("{} name={:?}", detail(), found.name));
         let call = call.ensure(self.authorize_by_id(verb, Right::Alter, &found))?;
-        let mut decided = call.finish(Box::pin(service.decide_transaction(id, decision)).await)?;
+        let mut decided = call.finish(service.decide_transaction(id, decision).await)?;
         self.hide_topics(&mut decided.partitions);
         Ok(decided)
     }
@@ -43,10 +44,11 @@ impl Session {
     ///
     /// # Errors
     /// The transaction does not exist or has expired, or its coordinator is unavailable.
+    #[boxed]
     pub async fn describe_transaction(&self, id: TransactionId) -> Result<TransactionInfo, Error> {
         let verb = Verb::DescribeTransaction;
         let call = Call::new(&self.caller, verb, "", String::new).ensure(self.caller.admit())?;
-        let found = Box::pin(self.services.transactions.describe_transaction(id)).await;
+        let found = self.services.transactions.describe_transaction(id).await;
         call.finish(found.and_then(|mut found| {
             self.authorize_by_id(verb, Right::Describe, &found)?;
             self.hide_topics(&mut found.partitions);
@@ -59,9 +61,10 @@ impl Session {
     ///
     /// # Errors
     /// The name is invalid, or the key's shard is unavailable.
+    #[boxed]
     pub async fn describe_key(&self, name: &str) -> Result<Option<KeyInfo>, Error> {
         let call = self.caller.start(Verb::DescribeTransaction, name)?;
-        let found = Box::pin(self.services.transactions.describe_key(name)).await;
+        let found = self.services.transactions.describe_key(name).await;
         let mut found = call.finish(found)?;
         let may = |right| self.client().allowed(right, Kind::Transaction, name);
         if let Some(key) = found.as_mut().filter(|_| !may(Right::Read) && !may(Right::Write)) {
@@ -74,6 +77,7 @@ impl Session {
     ///
     /// # Errors
     /// The limit is out of range, or a shard is unavailable.
+    #[boxed]
     pub async fn list_transactions(
         &self,
         list: ListTransactions,
@@ -82,7 +86,7 @@ impl Session {
         let call = self.caller.start(Verb::ListTransactions, "")?;
         let call = call.ensure(self.client().require_current_rights())?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Transaction]);
-        let listed = Box::pin(self.services.transactions.list_transactions(list, &visible)).await;
+        let listed = self.services.transactions.list_transactions(list, &visible).await;
         let (mut found, more) = call.finish(listed)?;
         found.iter_mut().for_each(|one| self.hide_topics(&mut one.partitions));
         Ok((found, more))
@@ -92,11 +96,11 @@ impl Session {
     ///
     /// # Errors
     /// The cluster's feature level has no transactions.
+    #[boxed]
     pub async fn oldest_transactions(&self) -> Result<Oldest, Error> {
         let call = self.caller.start(Verb::ListTransactions, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Transaction]);
-        let mut oldest =
-            call.finish(Box::pin(self.services.transactions.oldest(&visible)).await)?;
+        let mut oldest = call.finish(self.services.transactions.oldest(&visible).await)?;
         oldest.transactions.iter_mut().for_each(|one| self.hide_topics(&mut one.partitions));
         Ok(oldest)
     }
@@ -105,9 +109,10 @@ impl Session {
     ///
     /// # Errors
     /// As [`describe_transaction`](Self::describe_transaction).
+    #[boxed]
     pub async fn inspect_transaction(&self, id: TransactionId) -> Result<Inspection, Error> {
         let transaction = self.describe_transaction(id).await?;
-        let mut inspection = Box::pin(self.services.transactions.inspect(transaction)).await;
+        let mut inspection = self.services.transactions.inspect(transaction).await;
         let count = inspection.holdings.len();
         inspection.holdings.retain(|holding| {
             let kind = match holding.kind {
@@ -125,12 +130,13 @@ impl Session {
     ///
     /// # Errors
     /// The name is invalid, or its coordinator is unavailable.
+    #[boxed]
     pub async fn describe_transactional_id(
         &self,
         name: &str,
     ) -> Result<Option<TransactionalIdInfo>, Error> {
         let call = self.caller.start(Verb::DescribeTransaction, name)?;
-        let found = Box::pin(self.services.transactions.describe_transactional_id(name)).await;
+        let found = self.services.transactions.describe_transactional_id(name).await;
         let mut found = call.finish(found)?;
         found.iter_mut().for_each(|one| self.hide_topics(&mut one.partitions));
         Ok(found)
@@ -140,14 +146,14 @@ impl Session {
     ///
     /// # Errors
     /// One of those shards is unavailable, or too many ids match.
+    #[boxed]
     pub async fn list_transactional_ids(
         &self,
         matches: &(dyn Fn(&TransactionalIdInfo) -> bool + Sync),
     ) -> Result<Vec<TransactionalIdInfo>, Error> {
         let call = self.caller.start(Verb::ListTransactions, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Transaction]);
-        let listed =
-            Box::pin(self.services.transactions.list_transactional_ids(&visible, matches)).await;
+        let listed = self.services.transactions.list_transactional_ids(&visible, matches).await;
         let mut found = call.finish(listed)?;
         found.iter_mut().for_each(|one| self.hide_topics(&mut one.partitions));
         Ok(found)

@@ -3,7 +3,7 @@
 use kontiki_access::{Kind, Right};
 use kontiki_groups::coordinator::Committer;
 use kontiki_groups::offsets::Offset;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_storage::id::NodeId;
 use kontiki_transactions::{Decision, ProducerIdentity};
 
@@ -38,7 +38,7 @@ impl Session {
         name: &str,
     ) -> Result<Option<ProducerIdentity>, Error> {
         self.authorize_transactional_id(name)?;
-        let found = Box::pin(self.services.transactions.describe_transactional_id(name)).await?;
+        let found = self.services.transactions.describe_transactional_id(name).await?;
         Ok(found.map(|found| found.producer))
     }
 
@@ -47,6 +47,7 @@ impl Session {
     ///
     /// # Errors
     /// The name or timeout is invalid, `current` is fenced, or a shard is unavailable.
+    #[boxed]
     pub async fn init_transactions(
         &self,
         name: &str,
@@ -56,7 +57,7 @@ impl Session {
         let call = self.caller.start(Verb::InitTransactions, name)?;
         self.record_client(kontiki_access::Kind::Transaction, name);
         let initialized = self.services.transactions.init_transactions(name, current, timeout_ms);
-        call.finish(Box::pin(initialized).await)
+        call.finish(initialized.await)
     }
 
     /// Adds partitions to the producer's transaction, and begins one if none is open. Returns one
@@ -76,7 +77,7 @@ impl Session {
         let result = if partitions.len() < requested {
             Ok(denied.merge(vec![None; partitions.len()], |_, error| Some(error)))
         } else {
-            Box::pin(service.add_partitions_to_transaction(name, producer, partitions)).await
+            service.add_partitions_to_transaction(name, producer, partitions).await
         };
         let results =
             result.map(|errors| errors.into_iter().map(|it| it.map_or(Ok(()), Err)).collect());
@@ -87,6 +88,7 @@ impl Session {
     ///
     /// # Errors
     /// The group is denied, the producer is fenced, or its coordinator is unavailable.
+    #[boxed]
     pub async fn add_group_to_transaction(
         &self,
         name: &str,
@@ -96,7 +98,7 @@ impl Session {
         let call = self.caller.start(Verb::AddToTransaction, name)?;
         let call = call.ensure(self.caller.authorize_verb(Verb::CommitOffsets, group))?;
         let added = self.services.transactions.add_group_to_transaction(name, producer, group);
-        call.finish(Box::pin(added).await)
+        call.finish(added.await)
     }
 
     /// Stages offsets that the commit of the producer's transaction makes current. With `begins`
@@ -105,6 +107,7 @@ impl Session {
     /// # Errors
     /// The group is denied or rejects the committer, the producer is fenced, or a shard is
     /// unavailable.
+    #[boxed]
     pub async fn commit_transactional_offsets(
         &self,
         name: &str,
@@ -123,7 +126,7 @@ impl Session {
             let service = &self.services.transactions;
             let staged =
                 service.commit_transactional_offsets(name, producer, begins, group, by, offsets);
-            Box::pin(staged).await
+            staged.await
         };
         call.finish_all(result.map(|result| denied.merge(result, |_, error| Err(error))))
     }
@@ -142,6 +145,6 @@ impl Session {
     ) -> Result<ProducerIdentity, Error> {
         let call = self.caller.start(Verb::EndTransaction, name)?;
         let service = &self.services.transactions;
-        call.finish(Box::pin(service.end_transaction(name, producer, decision, raises_epoch)).await)
+        call.finish(service.end_transaction(name, producer, decision, raises_epoch).await)
     }
 }

@@ -22,7 +22,7 @@ impl Session {
             Ok(()) => {
                 spans = spans::unit(self.caller.protocol, &unit);
                 let store = appended_store(&unit);
-                let result = Box::pin(self.services.transactions.commit_unit(unit)).await;
+                let result = self.services.transactions.commit_unit(unit).await;
                 if let Some(store) = store {
                     let store = kontiki_events::store_name(&store);
                     self.audit_stream_denial(store, result.as_ref().err());
@@ -47,7 +47,7 @@ impl Session {
         let result = match self.check_unit(Verb::PrepareUnit, &mut unit) {
             Ok(()) => {
                 spans = spans::unit(self.caller.protocol, &unit);
-                Box::pin(self.services.transactions.prepare_unit(unit)).await
+                self.services.transactions.prepare_unit(unit).await
             }
             Err(error) => Err(error),
         };

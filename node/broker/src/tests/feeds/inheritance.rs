@@ -54,7 +54,7 @@ async fn a_new_feed_ends_the_receive_of_a_denied_consumer() {
     let receive = Receive { queue: "q".to_owned(), max: 1, wait_ms: 20_000, ..Receive::default() };
     let (received, created) = tokio::join!(
         Box::pin(session.receive(receive)),
-        Box::pin(node.session.create_topic_feed(topic_feed()))
+        node.session.create_topic_feed(topic_feed())
     );
     created.unwrap();
     assert_eq!(received.unwrap_err().code, Code::PERMISSIONS_CHANGED);

@@ -135,7 +135,7 @@ async fn a_required_subject_keeps_its_last_version() {
     let latest = Some(Selector::Latest);
     assert_eq!(session.delete_schemas("s", latest, false).await, Ok(vec![2]));
     assert_eq!(code(session.delete_schemas("s", latest, false).await), Some(Code::SCHEMA_IN_USE));
-    Box::pin(session.delete_queue("jobs")).await.unwrap();
+    session.delete_queue("jobs").await.unwrap();
     assert_eq!(session.delete_schemas("s", latest, false).await, Ok(vec![1]));
 }
 

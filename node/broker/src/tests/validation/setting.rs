@@ -135,14 +135,14 @@ async fn a_new_version_does_not_stop_the_producers_of_a_validated_subject() {
     let node = validating_node().await;
     let stricter = orders::SCHEMA.replace(r#"["price"]"#, r#"["price","tax"]"#);
     for (text, expected) in [(BACKREFERENCE, "cannot be enforced"), (&*stricter, "would refuse")] {
-        let refused = Box::pin(node.session.register_schema(registration(text))).await;
+        let refused = node.session.register_schema(registration(text)).await;
         assert!(refused.as_ref().is_err_and(|it| it.detail.contains(expected)), "{refused:?}");
     }
     let mode = Some(Some(Mode::Import));
     let change = ConfigChange { mode, force: true, ..ConfigChange::default() };
     node.session.alter_schema_config(SUBJECT, change).await.unwrap();
     let import = Registration { id: Some(77), version: Some(2), ..registration(BACKREFERENCE) };
-    Box::pin(node.session.register_schema(import)).await.unwrap();
+    node.session.register_schema(import).await.unwrap();
     node.produce("t", 0, vec![record(VALID.as_bytes())]).await.unwrap();
     assert_refused(node.produce("t", 0, vec![record(INVALID.as_bytes())]).await, 0, "version 1");
     let framed = record(b"\0\0\0\0\x4d{}");
@@ -159,7 +159,7 @@ async fn an_imported_schema_that_was_not_parsed_is_never_enforced() {
     let import = |subject: &str| {
         let definition = Definition::new(Format::Avro, r#"["int","int"]"#);
         let import = Registration { id: Some(77), ..Registration::new(subject, definition) };
-        Box::pin(session.register_schema(import))
+        session.register_schema(import)
     };
     import(SUBJECT).await.unwrap();
     node.produce("t", 0, vec![record(VALID.as_bytes())]).await.unwrap();

@@ -173,7 +173,7 @@ async fn the_search_for_the_last_message_stops_at_the_log_start() {
     client.publish("s", &["deleted", "a", "b"]).await;
     sleep(Duration::from_secs(1)).await;
     // After four markers, the search goes back eight offsets, which is before the log start.
-    let producer = Box::pin(session.init_transactions("t", None, 60_000)).await.unwrap();
+    let producer = session.init_transactions("t", None, 60_000).await.unwrap();
     for _ in 0..4 {
         let added = session.add_partitions_to_transaction("t", producer, vec![("s".to_owned(), 0)]);
         assert_eq!(Box::pin(added).await, Ok(vec![None]));

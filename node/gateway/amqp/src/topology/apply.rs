@@ -4,7 +4,7 @@
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::exchanges::AlterExchange;
-use kontiki_broker::{Error, FeatureLevel, Kind};
+use kontiki_broker::{Error, FeatureLevel, Kind, boxed};
 
 use super::exchange::DeclareExchange;
 use super::queue::{DECLARATION_LABEL, Declaration};
@@ -28,6 +28,7 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Returns the last failure; the other updates are still applied.
+    #[boxed]
     pub async fn apply_policies(&self) -> Result<(), AmqpError> {
         self.apply_policies_to(self.as_system().queues()?).await
     }

@@ -1,11 +1,11 @@
 //! Binding and unbinding of queues, streams and exchanges.
 
-use kontiki_broker::Kind;
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::exchanges::{
     Argument, BindingQuery, BindingSpec, BindingTarget, PatternSyntax,
 };
 use kontiki_broker::host::local;
+use kontiki_broker::{Kind, boxed};
 use serde_json::Value;
 
 use super::exchange::check_not_default;
@@ -40,9 +40,10 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403, 404, 405 or 406, as in RabbitMQ.
+    #[boxed]
     pub async fn bind(&self, binding: Binding) -> Result<(), AmqpError> {
         let bound = self.resolve_binding("bind", binding).await?;
-        Box::pin(self.session.bind(bound)).await?;
+        self.session.bind(bound).await?;
         Ok(())
     }
 
@@ -50,9 +51,10 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403 or 405, as in RabbitMQ.
+    #[boxed]
     pub async fn unbind(&self, binding: Binding) -> Result<(), AmqpError> {
         let unbound = match self.resolve_binding("unbind", binding).await {
-            Ok(bound) => Box::pin(self.session.unbind(bound)).await.map_err(AmqpError::from),
+            Ok(bound) => self.session.unbind(bound).await.map_err(AmqpError::from),
             Err(error) => Err(error),
         };
         match unbound {

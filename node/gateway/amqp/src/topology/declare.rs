@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::{
-    Component, Destination, Error, FeatureLevel, Kind, Parameter, ParameterKey, queues, topics,
+    Component, Destination, Error, FeatureLevel, Kind, Parameter, ParameterKey, boxed, queues,
+    topics,
 };
 use serde::Deserialize as _;
 
@@ -53,6 +54,7 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403, 404, 405 or 406, as in RabbitMQ.
+    #[boxed]
     pub async fn declare_queue(&self, request: DeclareQueue) -> Result<DeclaredQueue, AmqpError> {
         let name = if request.name.is_empty() && !request.passive {
             format!("amq.gen-{}", self.session.unique_name())
@@ -259,6 +261,7 @@ impl VirtualHost {
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
+    #[boxed]
     pub async fn counts(&self, queue: &Queue) -> Result<(u32, u32), Error> {
         let (messages, consumers) = if queue.kind == QueueType::Stream {
             let topic = self.session.describe_topic(&queue.native).await?;

@@ -3,7 +3,7 @@
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::queues::DeleteIf;
-use kontiki_broker::{Code, Error, Kind};
+use kontiki_broker::{Code, Error, Kind, boxed};
 
 use super::hosts::lock;
 use super::{AmqpError, Queue, QueueType, VirtualHost};
@@ -16,6 +16,7 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403, 405 or 406, as in RabbitMQ.
+    #[boxed]
     pub async fn delete_queue(
         &self,
         name: &str,
@@ -53,6 +54,7 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403, 404, 405, or 540 for a stream, as in RabbitMQ.
+    #[boxed]
     pub async fn purge_queue(&self, name: &str) -> Result<u32, AmqpError> {
         let queue = self.queue(name)?;
         if queue.kind == QueueType::Stream {
@@ -60,7 +62,7 @@ impl VirtualHost {
             let reason = format!("queue.purge not supported by stream queues {resource}");
             return Err(AmqpError::new(AmqpError::NOT_IMPLEMENTED, reason));
         }
-        let purged = Box::pin(self.session.purge_queue(&queue.native)).await;
+        let purged = self.session.purge_queue(&queue.native).await;
         let purged = purged.map_err(|error| self.queue_error(name, error))?;
         Ok(u32::try_from(purged).unwrap_or(u32::MAX))
     }
@@ -72,6 +74,7 @@ impl VirtualHost {
     }
 
     /// Deletes the connection's exclusive queues. Called when the connection closes.
+    #[boxed]
     pub async fn close(&self) {
         let Some(owner) = &self.owner else { return };
         let names = std::mem::take(&mut *lock(&owner.queues));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::exchanges::{BUILT_IN_EXCHANGES, CreateExchange, Exchange, ExchangeKind};
-use kontiki_broker::{Kind, host};
+use kontiki_broker::{Kind, boxed, host};
 use serde_json::{Value, json};
 
 use super::host::check_name;
@@ -168,6 +168,7 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403, 404 or 406, as in RabbitMQ.
+    #[boxed]
     pub async fn declare_exchange(&self, mut request: DeclareExchange) -> Result<(), AmqpError> {
         request.name.retain(|c| c != '\n' && c != '\r');
         let (name, resource) =
@@ -205,7 +206,7 @@ impl VirtualHost {
             labels: [(DECLARATION_LABEL.to_owned(), label.to_string())].into(),
         };
         let requested = request.string_argument(ALTERNATE).map(|alternate| self.native(alternate));
-        match Box::pin(self.session.declare_exchange(create, requested.as_deref())).await {
+        match self.session.declare_exchange(create, requested.as_deref()).await {
             Ok(true) => Ok(()),
             Err(error) if error.kind != Kind::Exists => Err(self.exchange_error(name, error)),
             // Another client has just created the exchange, so check that its declaration matches
@@ -221,6 +222,7 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403 or 406, as in RabbitMQ.
+    #[boxed]
     pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<(), AmqpError> {
         check_not_default(name)?;
         let resource = self.describe_resource(ResourceKind::Exchange, name);
@@ -228,7 +230,7 @@ impl VirtualHost {
             let reason = format!("deletion of system {resource} not allowed");
             return Err(AmqpError::new(AmqpError::ACCESS_REFUSED, reason));
         }
-        match Box::pin(self.session.delete_exchange(&self.native(name), if_unused)).await {
+        match self.session.delete_exchange(&self.native(name), if_unused).await {
             Err(error) if error.kind == Kind::Conflict => {
                 Err(AmqpError::precondition(format!("{resource} in use")))
             }

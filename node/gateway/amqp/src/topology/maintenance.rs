@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::cluster::ClusterDescription;
-use kontiki_broker::{Broker, Component, FeatureLevel, Parameter, Session, host};
+use kontiki_broker::{Broker, Component, FeatureLevel, Parameter, Session, boxed, host};
 use tokio::time::Instant;
 
 use super::host::system_session;
@@ -119,6 +119,7 @@ impl QueueChanges {
 
 impl Hosts {
     /// Runs the maintenance loop. Never returns.
+    #[boxed]
     pub async fn run(&self, broker: &Broker) {
         let _guard = self.0.maintenance.lock().await;
         let (session, mut state) = (system_session(broker), MaintenanceState::default());
@@ -159,7 +160,7 @@ impl Hosts {
             }
         }
         for queue in self.orphans(state, &cluster) {
-            if let Err(error) = Box::pin(session.delete_by_id(queue)).await {
+            if let Err(error) = session.delete_by_id(queue).await {
                 tracing::debug!(queue, %error, "failed to delete exclusive queue; retrying");
             }
         }

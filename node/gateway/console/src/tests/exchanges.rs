@@ -109,7 +109,7 @@ async fn graph_is_bounded_and_search_finds_the_rest() {
     // More than one chunk of a scan.
     for batch in 0..11 {
         let bind = |at: u32| {
-            Box::pin(session.bind(BindingSpec {
+            session.bind(BindingSpec {
                 source: "wide".to_owned(),
                 to: BindingTarget::Queue("jobs".to_owned()),
                 key: format!("key-{:04}", batch * 100 + at),
@@ -117,7 +117,7 @@ async fn graph_is_bounded_and_search_finds_the_rest() {
                 arguments: Vec::new(),
                 filter: None,
                 labels: Labels::new(),
-            }))
+            })
         };
         futures_util::future::try_join_all((0..100).map(bind)).await.expect("bindings are valid");
     }

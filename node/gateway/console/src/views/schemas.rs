@@ -28,7 +28,7 @@ const COLUMNS: [Column<SubjectSummary>; 2] =
 
 async fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
     let query = ListQuery::parse(request.query)?;
-    let subjects = in_time(REGISTRY, Box::pin(request.session.summarize_subjects())).await?;
+    let subjects = in_time(REGISTRY, request.session.summarize_subjects()).await?;
     let row = |summary: &SubjectSummary| {
         json!({
             "name": summary.subject,

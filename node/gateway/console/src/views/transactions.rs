@@ -102,7 +102,7 @@ fn holding(holding: &Holding) -> Value {
 /// Lists transactions, oldest first.
 async fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
     let (query, session) = (ListQuery::parse(request.query)?, request.session);
-    let oldest = Box::pin(session.oldest_transactions()).await?;
+    let oldest = session.oldest_transactions().await?;
     let row = |one: &TransactionInfo| Row::of(session, one);
     let mut page = query.select(oldest.transactions.iter(), |one| &one.name, &[], row)?;
     let mut reads = Vec::new();
@@ -135,7 +135,7 @@ async fn describe(request: &ViewRequest<'_>) -> Result<String, Error> {
 }
 
 async fn inspect(session: &Session, id: &str) -> Result<Row, Error> {
-    let read = Box::pin(session.inspect_transaction(parse_id(id)?));
+    let read = session.inspect_transaction(parse_id(id)?);
     Ok(Row::with_holdings(session, in_time("the transaction's coordinator", read).await?))
 }
 
@@ -160,7 +160,7 @@ async fn decide(request: &ViewRequest<'_>) -> Result<String, Error> {
         Choice::Abort => Decision::Abort,
     };
     let id = parse_id(&id)?;
-    let decided = Box::pin(request.session.decide_transaction(id, decision)).await?;
+    let decided = request.session.decide_transaction(id, decision).await?;
     json(&Row::of(request.session, &decided))
 }
 

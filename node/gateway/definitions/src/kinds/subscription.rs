@@ -162,7 +162,7 @@ fn create(edit: &mut Edit, create: CreateSubscription, no_owner: bool) {
     let CreateSubscription { name, pattern, syntax, filter, start, feed, .. } = create.clone();
     let new = NewSubscription { name, pattern, syntax, filter, start, if_not_exists: false };
     edit.step(Command::CreateSubscription(create), async move |session| match feed.map(|it| *it) {
-        None => Box::pin(session.create_subscription(new)).await,
+        None => session.create_subscription(new).await,
         Some(Feed { queue, events, label, is_exact: true, .. }) => {
             let (name, topic) = (new.name, new.pattern);
             let feed = NewFeed { name, topic, queue, start_offset: 0, events, label };
@@ -171,9 +171,9 @@ fn create(edit: &mut Edit, create: CreateSubscription, no_owner: bool) {
         Some(Feed { queue, events, owner, .. }) => {
             let feed = CreateFeed { subscription: new, queue, start_offset: None, events };
             if owner.is_some() || no_owner {
-                Box::pin(session.create_feed_for(feed, owner)).await
+                session.create_feed_for(feed, owner).await
             } else {
-                Box::pin(session.create_feed(feed)).await
+                session.create_feed(feed).await
             }
         }
     });

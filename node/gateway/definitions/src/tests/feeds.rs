@@ -19,7 +19,7 @@ async fn start_with_ann() -> Session {
     let session = start().await;
     let (name, password) = ("ann".to_owned(), String::new());
     let ann = NewUser { name, password, roles: Vec::new(), quota: None };
-    Box::pin(session.create_user(ann)).await.unwrap();
+    session.create_user(ann).await.unwrap();
     session
 }
 

@@ -150,7 +150,7 @@ async fn an_id_is_validated_and_decoded_in_the_context_of_the_queue() {
     assert_eq!(peeked(&service, decoding(0)).await, [r#""x""#]);
 
     let settings = [("schema_subject".to_owned(), ":.y:a".to_owned())].into();
-    Box::pin(session.alter_queue("q", settings, Vec::new(), false)).await.unwrap();
+    session.alter_queue("q", settings, Vec::new(), false).await.unwrap();
     // 2^35, which only a long can be.
     send(&service, vec![framed(&[0x80, 0x80, 0x80, 0x80, 0x80, 2])]).await;
     assert_eq!(peeked(&service, decoding(1)).await, ["34359738368"]);

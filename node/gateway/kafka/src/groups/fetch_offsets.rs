@@ -119,7 +119,7 @@ async fn check_member(
     let Err(refusal) = session.group_request(group, request, session.routing()).await else {
         return Ok(());
     };
-    match Box::pin(session.describe_group(group, session.routing())).await {
+    match session.describe_group(group, session.routing()).await {
         Ok(found) if found.kind != GroupKind::Consumer => Ok(()),
         Err(error) if error.code == Code::UNKNOWN_GROUP => Ok(()),
         Ok(_) | Err(_) => Err(refusal),

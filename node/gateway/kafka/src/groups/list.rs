@@ -41,9 +41,7 @@ impl Api for ListGroups {
                 // Only the coordinator's memory shows a rebalance.
                 let state = match (head.members, call.version) {
                     (0, _) | (_, ..STATES_SINCE) => GroupState::Empty,
-                    _ => Box::pin(call.session.group_state(&name))
-                        .await
-                        .unwrap_or(GroupState::Stable),
+                    _ => call.session.group_state(&name).await.unwrap_or(GroupState::Stable),
                 };
                 let (kind, state) = match head.kind {
                     GroupKind::Offsets | GroupKind::Classic => {

@@ -22,7 +22,7 @@ impl Api for AddOffsetsToTxn {
         let producer = identity(request.producer_id.0, request.producer_epoch);
         connections::record(&call, name, producer);
         let response = AddOffsetsToTxnResponse::default().with_throttle_time_ms(call.throttle_ms);
-        match Box::pin(call.session.add_group_to_transaction(name, producer, group)).await {
+        match call.session.add_group_to_transaction(name, producer, group).await {
             Ok(()) => response,
             Err(error) => {
                 response.with_error_code(code_with_group(&error, Self::KEY, &call, name).code())

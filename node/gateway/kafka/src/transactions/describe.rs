@@ -32,7 +32,7 @@ impl Api for DescribeTransactions {
             |error: ResponseError| TransactionState::default().with_error_code(error.code());
         let mut states = Vec::with_capacity(request.transactional_ids.len());
         for name in request.transactional_ids {
-            let state = match Box::pin(call.session.describe_transactional_id(&name)).await {
+            let state = match call.session.describe_transactional_id(&name).await {
                 Ok(Some(found)) => state(&call.session, found),
                 Err(error) if error.code != Code::UNSUPPORTED => {
                     failed(code(&error, Self::KEY, call.version))

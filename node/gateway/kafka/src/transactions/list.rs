@@ -49,7 +49,7 @@ impl Api for ListTransactions {
             return response.with_error_code(ResponseError::InvalidRegularExpression.code());
         };
         let matches = |found: &TransactionalIdInfo| filter.matches(found);
-        let all = match Box::pin(call.session.list_transactional_ids(&matches)).await {
+        let all = match call.session.list_transactional_ids(&matches).await {
             Ok(all) => all,
             // Below the feature level of transactions, no transactional id exists.
             Err(error) if error.code == Code::UNSUPPORTED => Vec::new(),

@@ -273,7 +273,7 @@ impl Admin {
         {
             for queue in &queues {
                 // The queue may not have been created.
-                let _ = Box::pin(self.session.delete_queue(&queue.queue)).await;
+                let _ = self.session.delete_queue(&queue.queue).await;
             }
         }
         Err(error)
@@ -298,13 +298,13 @@ impl Admin {
     ) -> Result<(), Error> {
         for subscription in obsolete {
             let feed = subscription.feed_name(&self.store);
-            allow_missing(Box::pin(self.session.delete_subscription(&feed)).await)?;
+            allow_missing(self.session.delete_subscription(&feed).await)?;
         }
         for queue in self.session.queue_infos(&key.prefix(&self.store), "", 0)? {
             let is_current = current.is_some_and(|it| it.uses(&queue.name));
             let is_old = self.session.time_ms().saturating_sub(queue.created_ms) >= ORPHAN_AGE_MS;
             if !is_current && (is_old || obsolete.iter().any(|it| it.uses(&queue.name))) {
-                allow_missing(Box::pin(self.session.delete_queue(&queue.name)).await)?;
+                allow_missing(self.session.delete_queue(&queue.name).await)?;
             }
         }
         Ok(())

@@ -55,7 +55,7 @@ impl Member {
 
     async fn detach(&self) {
         // After an error, the consumer times out.
-        let _ = Box::pin(self.session.detach(&self.attachment, Departure::CANCELED)).await;
+        let _ = self.session.detach(&self.attachment, Departure::CANCELED).await;
     }
 
     /// Resolves when the queue's leader has detached the consumer. Meanwhile keeps it registered
@@ -96,6 +96,6 @@ impl Member {
     }
 
     async fn attach(&self) -> Result<(), Error> {
-        Box::pin(self.session.attach(&self.attachment)).await
+        self.session.attach(&self.attachment).await
     }
 }

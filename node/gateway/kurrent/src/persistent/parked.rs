@@ -88,7 +88,7 @@ impl<'a> Parked<'a> {
 
     /// Returns the stream's status, and the number of events that were ever parked.
     pub(crate) async fn row(&self) -> Result<StreamRow, Error> {
-        let queue = Box::pin(self.session.describe_queue(&self.queue)).await?;
+        let queue = self.session.describe_queue(&self.queue).await?;
         let info = self.session.queue_info(&self.queue)?;
         let deleted = info.settings.labels.get(DELETED_LABEL).and_then(|it| it.parse::<u64>().ok());
         // A discarded duplicate has an offset too.
@@ -111,7 +111,7 @@ impl<'a> Parked<'a> {
         limit: u64,
     ) -> Result<(Vec<Event>, Option<u64>), Error> {
         let max = u32::try_from(limit.min(PAGE_MESSAGES)).expect("the page size fits");
-        let page = Box::pin(self.session.peek(&self.queue, revisions.start, max)).await?;
+        let page = self.session.peek(&self.queue, revisions.start, max).await?;
         let links = page.messages.iter().filter_map(|(message, _)| self.link(message));
         let links = links.filter(|link| link.revision < revisions.end).collect();
         Ok((links, page.next.filter(|next| *next < revisions.end)))
@@ -156,12 +156,12 @@ impl<'a> Parked<'a> {
         let max = u32::try_from(PAGE_MESSAGES).expect("the page size fits");
         let mut next = Some(0);
         while let Some(from) = next.filter(|from| *from < before) {
-            let page = Box::pin(self.session.peek(&self.queue, from, max)).await?;
+            let page = self.session.peek(&self.queue, from, max).await?;
             next = page.next;
             let mut ids: Vec<_> = page.messages.into_iter().map(|(it, _)| it.message_id).collect();
             ids.retain(|id| offset_of(id).is_some_and(|offset| offset.0 < before));
             if !ids.is_empty() {
-                Box::pin(self.session.delete_messages(&self.queue, ids)).await?;
+                self.session.delete_messages(&self.queue, ids).await?;
             }
         }
         Ok(())
@@ -170,7 +170,7 @@ impl<'a> Parked<'a> {
     /// Deletes the stream, whose [`row`](Self::row) has this `count`.
     pub(crate) async fn delete(&self, count: u64) -> Result<(), Error> {
         let label = BTreeMap::from([(format!("label.{DELETED_LABEL}"), count.to_string())]);
-        Box::pin(self.session.alter_queue(&self.queue, label, Vec::new(), false)).await?;
+        self.session.alter_queue(&self.queue, label, Vec::new(), false).await?;
         self.truncate(count).await
     }
 }

@@ -226,7 +226,7 @@ impl<'a> Reader<'a> {
             return;
         }
         let Member { session, subscription, .. } = self.member;
-        let described = Box::pin(session.describe_queue(&subscription.queue)).await;
+        let described = session.describe_queue(&subscription.queue).await;
         self.credit.backlog = described.map_or(0, |queue| queue.available);
         if self.credit.backlog == 0 {
             self.consumer.settle(self.credit.release(true));

@@ -29,7 +29,7 @@ pub(super) async fn start(
     let _ = Box::pin(wait_for_parking(session, &subscription)).await;
     let (queue, target) = (subscription.definition.parked, subscription.queue);
     let redrive = Redrive { queue, target, max, ..Redrive::default() };
-    match Box::pin(session.start_redrive(redrive)).await {
+    match session.start_redrive(redrive).await {
         Err(error) if error.code != REDRIVE_UNFINISHED => Err(error),
         Ok(_) | Err(_) => Ok(()),
     }
@@ -40,9 +40,9 @@ async fn wait_for_parking(session: &Session, subscription: &Subscription) -> Res
     let (started, mut interval) = (Instant::now(), FIRST_INTERVAL);
     while started.elapsed() < TRANSFER_WAIT {
         let may_be_nacked = started.elapsed() < NACK_WAIT;
-        let queue = Box::pin(session.describe_queue(&subscription.queue)).await?;
+        let queue = session.describe_queue(&subscription.queue).await?;
         if queue.moving == 0 && (queue.leased == 0 || !may_be_nacked) {
-            let replays = Box::pin(session.redrives(&subscription.definition.parked)).await?;
+            let replays = session.redrives(&subscription.definition.parked).await?;
             if !replays.iter().any(|replay| replay.status.is_active()) {
                 break;
             }

@@ -486,7 +486,7 @@ async fn the_list_for_a_stream_without_subscriptions_is_not_found() {
     for (stream, expected) in [("s", Ok(1)), ("other", Err(Code::NotFound))] {
         let source = Some(wire::ListSource { stream: Some(wire_name(stream)), all: None });
         let request = ListRequest { options: Some(wire::ListOptions { source }) };
-        let listed = Box::pin(service.list(call(&it.session, request))).await;
+        let listed = service.list(call(&it.session, request)).await;
         let count = listed.map(|response| response.into_inner().subscriptions.len());
         assert_eq!(count.map_err(|error| error.code()), expected);
     }

@@ -73,7 +73,7 @@ async fn a_copied_event_has_its_fields_as_attributes_that_can_be_sent_again() {
     let (name, topic, queue) = ("feed".to_owned(), "_events".to_owned(), "jobs".to_owned());
     let (events, label) = (EventFilter::default(), String::new());
     let feed = NewFeed { name, topic, queue, start_offset: 0, events, label };
-    Box::pin(session.create_topic_feed(feed)).await.unwrap();
+    session.create_topic_feed(feed).await.unwrap();
     let receive = json!({"WaitTimeSeconds": 20, "MessageAttributeNames": ["All"]});
     let first = node.call("ReceiveMessage", receive.clone()).await.json()["Messages"][0].clone();
     let attributes = &first["MessageAttributes"];

@@ -214,7 +214,7 @@ async fn concurrent_changes_of_different_labels_are_all_kept() {
     let session = node.session();
     let set = |name: &str| {
         let labels = [(name.to_owned(), "1".to_owned())];
-        Box::pin(session.label_exchange("sns.a", labels.into(), Vec::new(), None))
+        session.label_exchange("sns.a", labels.into(), Vec::new(), None)
     };
     let (first, second) = tokio::join!(set("x"), set("y"));
     first.and(second).unwrap();
@@ -231,7 +231,7 @@ async fn a_label_changes_only_from_its_expected_value() {
         [("", "1", None), ("", "1", None), ("", "2", Some(270)), ("1", "2", None)]
     {
         let [from, to] = [from, to].map(|it| Labels::from([("x".to_owned(), it.to_owned())]));
-        let changed = Box::pin(session.label_exchange("sns.a", to, Vec::new(), Some(from))).await;
+        let changed = session.label_exchange("sns.a", to, Vec::new(), Some(from)).await;
         assert_eq!(changed.err().map(|error| error.code.0), code);
     }
 }

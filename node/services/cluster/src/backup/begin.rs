@@ -13,7 +13,7 @@ use kontiki_proto::node::{
     Failure, HoldShardsRequest, HoldShardsResponse, KeepCopiesRequest, KeepCopiesResponse,
     ReleaseShardsRequest, ReleaseShardsResponse,
 };
-use kontiki_shards::{Backoff, Code, Error, Kind};
+use kontiki_shards::{Backoff, Code, Error, Kind, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -52,6 +52,7 @@ impl Backups {
     ///
     /// # Errors
     /// Fails if the deadline passes first, because a shard has no leader or leaders keep changing.
+    #[boxed]
     pub async fn begin(&self) -> Result<BackupInfo, Error> {
         let deadline = self.node.default_deadline();
         self.node.catalog_barrier(deadline).await?;
@@ -185,6 +186,7 @@ impl Backups {
 impl Backups {
     /// Pauses writes to the requested shards, which this node leads, so that a backup can copy
     /// them.
+    #[boxed]
     pub async fn handle_hold(&self, request: HoldShardsRequest) -> HoldShardsResponse {
         let shards: Vec<ShardId> = request.shards.into_iter().map(ShardId).collect();
         let timeout = Duration::from_millis(request.hold_ms.into()).min(HOLD_MAX);
@@ -196,6 +198,7 @@ impl Backups {
     }
 
     /// Resumes the shards that were paused for a backup.
+    #[boxed]
     pub async fn handle_release(&self, request: ReleaseShardsRequest) -> ReleaseShardsResponse {
         let released = async { self.copies.release(backup_id(&request.backup)?).await };
         match released.await {

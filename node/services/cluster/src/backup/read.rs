@@ -7,7 +7,7 @@ use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{CopyPart, Failure, KnownRange, ReadCopyRequest};
 use kontiki_raft::PeerChannel;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -51,6 +51,7 @@ impl Backups {
     ///
     /// # Errors
     /// The ranges are invalid, or the node has no such copy or is unreachable.
+    #[boxed]
     pub async fn read(
         &self,
         backup: BackupId,

@@ -1,6 +1,6 @@
 //! Records in the catalog that a client has stored a backup completely.
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::{Command, FeatureLevel};
 
 use crate::backup::Backups;
@@ -10,6 +10,7 @@ impl Backups {
     ///
     /// # Errors
     /// The feature level is too low, the time is not positive, or the catalog is unavailable.
+    #[boxed]
     pub async fn record(&self, time_ms: i64) -> Result<(), Error> {
         self.node.check_level(check_level)?;
         let deadline = self.node.default_deadline();

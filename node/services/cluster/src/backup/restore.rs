@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::era::Era;
@@ -38,6 +38,7 @@ impl Backups {
     ///
     /// # Errors
     /// The cluster has already been used or is incompatible, or a shard is unavailable.
+    #[boxed]
     pub async fn begin_restore(
         &self,
         contents: BackupContents,
@@ -91,6 +92,7 @@ impl Backups {
     ///
     /// # Errors
     /// The checksum does not match, the part is out of order, or the shard is unavailable.
+    #[boxed]
     pub async fn restore_part(
         &self,
         backup: BackupId,
@@ -108,6 +110,7 @@ impl Backups {
     ///
     /// # Errors
     /// Parts are missing, or a shard is unavailable.
+    #[boxed]
     pub async fn finish_restore(
         &self,
         backup: BackupId,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kontiki_proto::node::snapshot_part::Row;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{FeatureLevel, SHARDS_MAX};
 use kontiki_state::restore::{BackupId, Progress, RestoreCommand, RestoreStatus, Standby};
@@ -25,6 +25,7 @@ impl Backups {
     ///
     /// # Errors
     /// The catalog is unavailable, or the feature level is too low.
+    #[boxed]
     pub async fn describe_standby(&self) -> Result<Option<Progress>, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         self.node.require_level(FeatureLevel::STANDBY, "a standby")?;
@@ -36,6 +37,7 @@ impl Backups {
     ///
     /// # Errors
     /// The cluster cannot follow this backup, or a shard is unavailable.
+    #[boxed]
     pub async fn follow_backup(
         &self,
         backup: BackupId,
@@ -78,6 +80,7 @@ impl Backups {
     ///
     /// # Errors
     /// The checksum does not match, the part is out of order, or the shard is unavailable.
+    #[boxed]
     pub async fn replace_range(
         &self,
         backup: BackupId,
@@ -104,6 +107,7 @@ impl Backups {
     ///
     /// # Errors
     /// Parts are missing, or a shard is unavailable.
+    #[boxed]
     pub async fn complete_backup(
         &self,
         backup: BackupId,

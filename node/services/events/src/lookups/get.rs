@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kontiki_records::partition_for_key;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::{FeatureLevel, PartitionPlacement};
 use kontiki_storage::id::ShardId;
 use minicbor::bytes::ByteVec;
@@ -23,6 +23,7 @@ impl Lookups {
     ///
     /// # Errors
     /// The request is invalid, the topic has no lookups, or its index or the projector is behind.
+    #[boxed]
     pub async fn get(&self, get: Get) -> Result<Vec<KeyedRecord>, Error> {
         let Get { topic, keys, partition, after, bytes_max } = get;
         if !(1..=KEYS_MAX).contains(&keys.len()) {

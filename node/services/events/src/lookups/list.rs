@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use kontiki_shards::Error;
+use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::PartitionPlacement;
 use kontiki_storage::id::ShardId;
 
@@ -21,6 +21,7 @@ impl Lookups {
     ///
     /// # Errors
     /// The request is invalid, the topic has no lookups, or its index or the projector is behind.
+    #[boxed]
     pub async fn list(&self, list: List) -> Result<Page, Error> {
         let scan = key_scan(&list)?;
         let mut partitions = self.partitions(&list.topic).await?;

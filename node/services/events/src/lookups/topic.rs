@@ -21,7 +21,7 @@ impl Lookups {
         partitions: &mut [PartitionPlacement],
         deadline: Instant,
     ) -> bool {
-        let has_time = Box::pin(self.node.await_move(deadline)).await;
+        let has_time = self.node.await_move(deadline).await;
         for at in partitions {
             at.shard = self.node.shard_of(at.partition, at.shard);
         }

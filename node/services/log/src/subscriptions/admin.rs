@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use kontiki_proto::node::SubscriptionsRequest;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::Size;
-use kontiki_shards::{Code, Error, NameFilter, RetryOutcome, RetryPolicy};
+use kontiki_shards::{Code, Error, NameFilter, RetryOutcome, RetryPolicy, boxed};
 use kontiki_state::catalog::{
     Command, CreateSubscription, FeatureLevel, Feed, NodeState, Reply, RequestId, Start,
     Subscription,
@@ -116,6 +116,7 @@ impl Log {
     /// # Errors
     /// The subscription already exists; its name, pattern or filter is invalid; a limit is reached;
     /// or the catalog or a partition leader does not respond in time.
+    #[boxed]
     pub async fn create_subscription(
         self: &Arc<Self>,
         create: NewSubscription,
@@ -128,6 +129,7 @@ impl Log {
     ///
     /// # Errors
     /// As [`create_subscription`](Self::create_subscription).
+    #[boxed]
     pub async fn create_subscription_with(
         self: &Arc<Self>,
         create: NewSubscription,
@@ -206,6 +208,7 @@ impl Log {
     ///
     /// # Errors
     /// The subscription does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn delete_subscription(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let command = Command::DeleteSubscription { name: name.to_owned() };
         let deadline = self.node.default_deadline();
@@ -236,6 +239,7 @@ impl Log {
     ///
     /// # Errors
     /// The limit is out of range, or the catalog is not available yet.
+    #[boxed]
     pub async fn list_subscriptions(
         self: &Arc<Self>,
         prefix: &str,
@@ -316,6 +320,7 @@ impl Log {
     }
 
     /// Returns a durable subscription's lag in every matching partition.
+    #[boxed]
     pub async fn subscription_lag(
         self: &Arc<Self>,
         row: &Subscription,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use kontiki_shards::{Backoff, Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Backoff, Code, Error, Kind, PartitionLocation, boxed};
 use kontiki_state::catalog::{Feed, Subscription};
 use kontiki_state::partition::{Command, POSITIONS_MAX, PositionKey};
 use kontiki_storage::id::SubscriptionId;
@@ -24,6 +24,7 @@ impl Log {
     ///
     /// # Errors
     /// The partition's leader does not respond in time.
+    #[boxed]
     pub async fn subscription_start(
         self: &Arc<Self>,
         row: &Subscription,

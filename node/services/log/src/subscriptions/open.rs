@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_shards::{Code, Error, Kind, NameFilter};
+use kontiki_shards::{Code, Error, Kind, NameFilter, boxed};
 use kontiki_state::catalog::Subscription;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
@@ -28,6 +28,7 @@ impl Log {
     /// Fails if the pattern or filter is invalid, if the durable subscription is missing or has
     /// another consumer, if there are too many partitions or subscriptions, or if no leader
     /// responds in time.
+    #[boxed]
     pub async fn subscribe(
         self: &Arc<Self>,
         subscribe: SubscribeParams,

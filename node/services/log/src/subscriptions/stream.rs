@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_shards::wire::{Select, SelectPart, SelectedPart, SelectedRecords, call};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::{CatalogVersion, Subscription};
 use kontiki_state::filter::FilterText;
 use kontiki_state::mutant::{self, Mutant};
@@ -225,6 +225,7 @@ impl SubscriptionStream {
     ///
     /// # Errors
     /// The latest acknowledgments could not be committed, so those records may be redelivered.
+    #[boxed]
     pub async fn close(mut self) -> Result<(), Error> {
         let Some(mut durable) = self.durable.take() else { return Ok(()) };
         let done = self.commit_last(&mut durable).await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_raft::Shard;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Command, ConsumerChange, ConsumerOutcome, Detach, DetachCause, Reply};
 use kontiki_state::shard::{self, decode_outcome};
@@ -123,6 +123,7 @@ impl Queues {
     /// # Errors
     /// [`Code::QUEUE_EXCLUSIVE`] if the queue has consumers, [`Code::QUEUE_NOT_EMPTY`], or no
     /// leader in time.
+    #[boxed]
     pub async fn close_if(&self, queue: TopicId, conditions: DeleteIf) -> Result<(), Error> {
         let found = destination(&self.node.catalog, queue).filter(|it| it.settings.is_some());
         let Some(location) = found.map(|found| found.location) else { return Ok(()) };

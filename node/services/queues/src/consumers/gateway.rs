@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_shards::boxed;
 use kontiki_shards::wire::{self, Consumer, ConsumerEvent, call};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, Tasks};
 use kontiki_state::catalog::FeatureLevel;
@@ -68,6 +69,7 @@ impl Queues {
     ///
     /// # Errors
     /// As [`attach`](Self::attach).
+    #[boxed]
     pub async fn heartbeat(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
         let (_, settings) = self.queue(&consumer.queue)?;
         let is_needed = settings.single_active_consumer
@@ -82,6 +84,7 @@ impl Queues {
     /// Unknown queue, another consumer excludes this one, or no leader in time. After
     /// [`Code::CONSUMER_DETACHED`], the consumer has lost its leases and its role, and the next
     /// call attaches it as a new one.
+    #[boxed]
     pub async fn attach(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
         // A pending receive does the same.
         let Ok(_turn) = consumer.turn.try_lock() else { return Ok(()) };
@@ -213,6 +216,7 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown queue, or no leader in time.
+    #[boxed]
     pub async fn detach(
         self: &Arc<Self>,
         consumer: &Arc<Attachment>,
@@ -273,6 +277,7 @@ impl Queues {
 
     /// Resets the `expires_ms` timer of an existing queue that a client declares again, or
     /// completes its automatic deletion if that is already decided.
+    #[boxed]
     pub async fn redeclare(self: &Arc<Self>, name: &str) {
         let Ok((location, settings)) = self.queue(name) else { return };
         if settings.is_transient()

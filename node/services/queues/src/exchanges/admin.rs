@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, NameFilter};
+use kontiki_shards::{Code, Error, Kind, NameFilter, boxed};
 use kontiki_state::catalog::{
     AlterExchange, Command, CreateExchange, Exchange, ExchangeKind, FeatureLevel, Labels, Reply,
 };
@@ -28,6 +28,7 @@ impl Queues {
     /// # Errors
     /// Fails if a different exchange has this name, the name is invalid, a limit is reached, or the
     /// catalog is unavailable.
+    #[boxed]
     pub async fn create_exchange(self: &Arc<Self>, create: CreateExchange) -> Result<bool, Error> {
         let name = create.name.clone();
         let is_new_kind = matches!(create.kind, ExchangeKind::Random | ExchangeKind::ModulusHash);
@@ -42,6 +43,7 @@ impl Queues {
     ///
     /// # Errors
     /// Fails if the exchange is unknown, a value is invalid, or the catalog is unavailable.
+    #[boxed]
     pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
         self.check_amqp_level("changing an exchange")?;
         let name = alter.name.clone();
@@ -55,6 +57,7 @@ impl Queues {
     /// # Errors
     /// Fails if the exchange is unknown, a label is not as expected, the labels are too large, or
     /// the catalog is unavailable.
+    #[boxed]
     pub async fn label_exchange(
         &self,
         name: &str,
@@ -106,6 +109,7 @@ impl Queues {
     /// # Errors
     /// Fails if the exchange is unknown or the catalog is unavailable. With `if_unused`, also fails
     /// if the exchange has outgoing bindings.
+    #[boxed]
     pub async fn delete_exchange(
         self: &Arc<Self>,
         name: &str,
@@ -120,6 +124,7 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown exchange, or catalog unavailable.
+    #[boxed]
     pub async fn describe_exchange(self: &Arc<Self>, name: &str) -> Result<Description, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         self.node.catalog.read(|catalog| {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error};
+use kontiki_shards::{Code, Error, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Argument, Bind, Binding, BindingId, Catalog, Command, Destination, FeatureLevel, Labels, Route,
@@ -77,6 +77,7 @@ impl Queues {
     /// # Errors
     /// Unknown exchange or queue; invalid key, argument or filter; a limit is reached; or catalog
     /// unavailable.
+    #[boxed]
     pub async fn bind(self: &Arc<Self>, spec: BindingSpec) -> Result<bool, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let name = spec.source.clone();
@@ -102,6 +103,7 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown exchange or queue, or catalog unavailable.
+    #[boxed]
     pub async fn unbind(self: &Arc<Self>, spec: BindingSpec) -> Result<bool, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let name = spec.source.clone();
@@ -138,6 +140,7 @@ impl Queues {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn resume_binding(&self, listed: &BindingInfo, queue: u64) -> Result<(), Error> {
         let (binding, queue) = (BindingId(listed.id), TopicId(queue));
         self.change_routing(&listed.spec.source, Command::ResumeBinding { binding, queue })

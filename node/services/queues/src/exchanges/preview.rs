@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use tokio::time::{Instant, timeout_at};
 
 use crate::exchanges::compiled::Content;
@@ -19,6 +19,7 @@ impl Queues {
     /// # Errors
     /// The exchange is unknown, a key is invalid, the catalog is unavailable, or the filters of the
     /// bindings take too long.
+    #[boxed]
     pub async fn trace_route(
         &self,
         exchange: &str,

@@ -1,6 +1,6 @@
 //! Deletes messages from a queue by their ids.
 
-use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_shards::{Code, Error, Kind, Node, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Command, Reply};
 use kontiki_storage::id::Offset;
@@ -26,6 +26,7 @@ pub struct Deleted {
 /// # Errors
 /// Unknown queue, a malformed id, too many or no ids, a feature level that is too low, or no leader
 /// in time.
+#[boxed]
 pub async fn delete(
     node: &Node,
     queues: &Queues,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_shards::{Error, NameFilter, Node};
+use kontiki_shards::{Error, NameFilter, Node, boxed};
 
 use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner, size};
 use crate::{DeliveryState, MESSAGES_MAX, Message, Queues};
@@ -27,6 +27,7 @@ pub struct ScanPage {
 ///
 /// # Errors
 /// Unknown queue, invalid filter, `max` out of range, or no leader in time.
+#[boxed]
 pub async fn scan(
     node: &Node,
     queues: &Arc<Queues>,

@@ -89,7 +89,7 @@ impl<'a> Scanner<'a> {
         let mut progress = Progress { next: Some(self.request.from), ..Progress::default() };
         for _ in 0..PAGES_MAX {
             let Some(from) = progress.next else { break };
-            let page = Box::pin(self.queues.peek(&self.request.queue, from, page_messages)).await?;
+            let page = self.queues.peek(&self.request.queue, from, page_messages).await?;
             for (message, state) in &page.messages {
                 let is_spent = self.steps >= STEPS_MAX;
                 let matches = if is_spent { None } else { self.matches(message).await };

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_shards::{Error, NameFilter, Node};
+use kontiki_shards::{Error, NameFilter, Node, boxed};
 use kontiki_state::catalog::FeatureLevel;
 
 use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner};
@@ -62,6 +62,7 @@ pub struct SummaryPage {
 ///
 /// # Errors
 /// Unknown queue, a filter that is invalid or not in CEL, or no leader in time.
+#[boxed]
 pub async fn summarize(
     node: &Node,
     queues: &Arc<Queues>,

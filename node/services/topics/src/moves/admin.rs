@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
 use kontiki_shards::wire::call;
-use kontiki_shards::{Code, Error, Kind, RetryPolicy};
+use kontiki_shards::{Code, Error, Kind, RetryPolicy, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Catalog, Command, FeatureLevel, MoveCommand, MoveOutcome, PARTITION_MOVES_MAX, PartitionMove,
@@ -158,6 +158,7 @@ impl Topics {
     /// # Errors
     /// The partition or the target does not exist, another move is unfinished, the target lacks the
     /// space, the feature level is too low, or the source or the catalog is unavailable.
+    #[boxed]
     pub async fn move_partition(
         &self,
         request: &MoveRequest,
@@ -186,6 +187,7 @@ impl Topics {
     ///
     /// # Errors
     /// The topic does not exist, or is named while the catalog is unavailable.
+    #[boxed]
     pub async fn list_moves(&self, topic: Option<&str>) -> Result<Vec<MoveReport>, Error> {
         let mut moves = match topic {
             Some(topic) => self.last_moves(topic, None).await?,
@@ -226,6 +228,7 @@ impl Topics {
     ///
     /// # Errors
     /// The topic or partition does not exist, or the catalog is unavailable.
+    #[boxed]
     pub async fn cancel_moves(
         &self,
         topic: Option<&str>,
@@ -261,6 +264,7 @@ impl Topics {
     ///
     /// # Errors
     /// The feature level is too low, or the catalog is unavailable. Some moves may have started.
+    #[boxed]
     pub async fn rebalance_partitions(
         &self,
         capacity: Capacity,
@@ -413,7 +417,7 @@ impl Topics {
             requests.extend(ids.chunks(SIZES_PER_REQUEST_MAX).map(|ids| (shard, ids.to_vec())));
         }
         let reads = iter(requests).map(|(shard, ids)| async move {
-            let sizes = Box::pin(self.read_sizes(shard, &ids, deadline)).await.unwrap_or_default();
+            let sizes = self.read_sizes(shard, &ids, deadline).await.unwrap_or_default();
             let sizes = ids.into_iter().zip(sizes);
             Vec::from_iter(sizes.filter_map(|(id, size)| Some((id, size.ok()?.bytes))))
         });

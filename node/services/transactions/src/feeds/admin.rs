@@ -9,7 +9,7 @@ use kontiki_log::subscriptions::{Lag, NewSubscription, PatternSyntax, Start, top
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{Positions, Response, call};
-use kontiki_shards::{Code, Error, Kind, NameFilter, RetryPolicy};
+use kontiki_shards::{Code, Error, Kind, NameFilter, RetryPolicy, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{Command, FeatureLevel, Feed, FeedOwner};
 use kontiki_state::partition::PositionKey;
@@ -26,6 +26,7 @@ impl Feeds {
     /// # Errors
     /// The name is in use, the queue does not exist, an argument is invalid, or a shard is
     /// unavailable.
+    #[boxed]
     pub async fn create(&self, create: CreateFeed, owner: Option<FeedOwner>) -> Result<(), Error> {
         let CreateFeed { mut subscription, queue, start_offset, events } = create;
         if start_offset.is_some() {
@@ -39,6 +40,7 @@ impl Feeds {
     ///
     /// # Errors
     /// As [`create`](Self::create).
+    #[boxed]
     pub async fn create_for_topic(&self, feed: NewFeed) -> Result<(), Error> {
         let NewFeed { name, topic, queue, start_offset, events, label } = feed;
         let subscription = NewSubscription {
@@ -64,7 +66,7 @@ impl Feeds {
             let detail = format!("{source:?} is a queue, and a feed reads topics: name a topic");
             return Err(Error::new(Kind::Invalid, Code::NOT_A_TOPIC, detail));
         }
-        Box::pin(self.log.create_subscription_with(create, Some(Box::new(feed)))).await
+        self.log.create_subscription_with(create, Some(Box::new(feed))).await
     }
 
     /// Returns the names of the existing topics that a feed with this pattern would read.
@@ -83,6 +85,7 @@ impl Feeds {
     ///
     /// # Errors
     /// The feed does not exist, the label is too long, or the catalog is unavailable.
+    #[boxed]
     pub async fn set_label(&self, name: &str, label: String) -> Result<(), Error> {
         self.check_level()?;
         let command = Command::SetFeedLabel { name: name.to_owned(), label };
@@ -96,6 +99,7 @@ impl Feeds {
     ///
     /// # Errors
     /// The catalog is unavailable.
+    #[boxed]
     pub async fn list(&self, prefix: &str, visible: &NameFilter) -> Result<Vec<FeedInfo>, Error> {
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         Ok(self.node.catalog.read(|catalog| {
@@ -110,6 +114,7 @@ impl Feeds {
     ///
     /// # Errors
     /// The feed does not exist, or the catalog or all of its partitions are unavailable.
+    #[boxed]
     pub async fn describe(&self, name: &str) -> Result<(FeedInfo, Vec<FeedPartition>), Error> {
         let deadline = self.node.default_deadline();
         self.node.ensure_current_catalog(deadline).await?;
@@ -122,7 +127,7 @@ impl Feeds {
             );
             Error::new(Kind::Invalid, Code::INVALID_FIELD, detail)
         })?;
-        let lags = Box::pin(self.log.subscription_lag(&row, deadline)).await;
+        let lags = self.log.subscription_lag(&row, deadline).await;
         if let Some(Lag { outcome: Err(error), .. }) = lags.first()
             && lags.iter().all(|lag| lag.outcome.is_err())
         {

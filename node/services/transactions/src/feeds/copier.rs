@@ -248,7 +248,7 @@ impl Copier {
         writes.push(UnitWrite::Position { shard: self.source.location.shard, advance });
         let longest = Duration::from_millis(self.service.node.options.transactions.timeout_ms_max);
         let unit = Unit { writes, key: None, timeout: Some(timeout.min(longest)) };
-        Box::pin(self.service.transactions.commit_unit(unit)).await?;
+        self.service.transactions.commit_unit(unit).await?;
         (self.stored, self.next) = (Some(offset), self.next.max(offset));
         let readers = self.service.statuses.readers(key.partition);
         self.checkpoint_at = Instant::now() + pacing::shared_interval(readers);

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use kontiki_shards::wire::Positions;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::partition::PositionKey;
 use kontiki_state::partition::transaction::AdvancePosition;
@@ -29,6 +29,7 @@ impl Feeds {
     ///
     /// # Errors
     /// The feed does not exist, it is not paused at this record, or a shard is unavailable.
+    #[boxed]
     pub async fn skip(
         &self,
         name: &str,
@@ -62,7 +63,7 @@ impl Feeds {
         let writes = vec![UnitWrite::Position { shard: location.shard, advance }];
         let longest = Duration::from_millis(self.node.options.transactions.timeout_ms_max);
         let unit = Unit { writes, key: None, timeout: Some(UNIT_TIMEOUT.min(longest)) };
-        match Box::pin(self.transactions.commit_unit(unit)).await {
+        match self.transactions.commit_unit(unit).await {
             Ok(_) => Ok(()),
             Err(error) if error.code == Code::POSITION_CHANGED => Err(not_paused()),
             Err(error) => Err(error),

@@ -204,7 +204,7 @@ impl Source {
         if keys.is_empty() {
             return Ok(());
         }
-        let found = Box::pin(service.transactions.events.visibility(&self.topic, &keys)).await?;
+        let found = service.transactions.events.visibility(&self.topic, &keys).await?;
         let mut states = found.events.into_iter();
         records.retain(|_| states.next().is_none_or(|it| matches!(it, Visibility::Visible(_))));
         Ok(())

@@ -107,7 +107,7 @@ async fn round(
     let mut swept = BTreeMap::new();
     for (id, target) in led_queues(service) {
         if !heads.contains_key(&target.store) {
-            let found = Box::pin(service.transactions.events.visibility(&target.store, &[])).await;
+            let found = service.transactions.events.visibility(&target.store, &[]).await;
             heads.insert(target.store.clone(), found.ok().map(|found| found.head));
         }
         let Some(head) = heads[&target.store] else { continue };
@@ -142,7 +142,7 @@ async fn sweep(service: &Feeds, target: &Target, start: Progress) -> Result<Prog
     let until = Instant::now() + TURN;
     while let Some(from) = next.filter(|_| Instant::now() < until) {
         let started = Instant::now();
-        let page = Box::pin(service.queues.peek(&target.queue, from, PAGE_MESSAGES)).await?;
+        let page = service.queues.peek(&target.queue, from, PAGE_MESSAGES).await?;
         next = page.next;
         if let Some(last) = page.messages.last().and_then(|(it, _)| offset_of(&it.message_id)) {
             progress.next = last.0 + 1;
@@ -174,7 +174,7 @@ async fn remove_hidden(
             copies.push((message.message_id, state, event.time_ms, event.position));
         }
     }
-    let found = Box::pin(service.transactions.events.visibility(&target.store, &keys)).await?;
+    let found = service.transactions.events.visibility(&target.store, &keys).await?;
     let (now_ms, mut due_ms, mut ids) = (service.node.time_ms(), i64::MAX, Vec::new());
     let mut newest = 0;
     for ((id, state, time_ms, position), visibility) in copies.into_iter().zip(found.events) {

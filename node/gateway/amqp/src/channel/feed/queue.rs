@@ -133,7 +133,7 @@ impl QueueConsumer {
                     Err(error) => return Some(error),
                 }
             }
-            let attach = Box::pin(session.attach(&self.attachment));
+            let attach = session.attach(&self.attachment);
             if let Err(error) = sink.unless_stopped(attach).await?
                 && !error.is_retryable()
             {

@@ -65,7 +65,7 @@ pub(super) async fn create(request: &ViewRequest<'_>) -> Result<String, Error> {
     };
     let labels = Labels::new();
     let create = CreateExchange { name, kind, alternate, internal, auto_delete, delayed, labels };
-    let created = Box::pin(request.session.create_exchange(create)).await?;
+    let created = request.session.create_exchange(create).await?;
     Ok(json!({ "created": created }).to_string())
 }
 
@@ -77,7 +77,7 @@ struct Deletion {
 
 pub(super) async fn delete(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Deletion { name } = request.input()?;
-    let unbound = Box::pin(request.session.delete_exchange(&name, false)).await?;
+    let unbound = request.session.delete_exchange(&name, false).await?;
     Ok(json!({ "unbound": unbound }).to_string())
 }
 
@@ -125,7 +125,7 @@ pub(super) async fn bind(request: &ViewRequest<'_>) -> Result<String, Error> {
         filter: filter.map(|text| FilterText { language, text }),
         labels: Labels::new(),
     };
-    let created = Box::pin(request.session.bind(binding)).await?;
+    let created = request.session.bind(binding).await?;
     Ok(json!({ "created": created }).to_string())
 }
 
@@ -145,7 +145,7 @@ pub(super) async fn unbind(request: &ViewRequest<'_>) -> Result<String, Error> {
     let query = BindingQuery { after: id.saturating_sub(1), limit: 1, ..BindingQuery::default() };
     let (found, _) = request.session.list_bindings(&query)?;
     let removed = match found.into_iter().find(|it| it.id == id && it.spec.source == source) {
-        Some(binding) => Box::pin(request.session.unbind_with_id(binding.spec, Some(id))).await?,
+        Some(binding) => request.session.unbind_with_id(binding.spec, Some(id)).await?,
         None => false,
     };
     Ok(json!({ "removed": removed }).to_string())
@@ -179,8 +179,7 @@ async fn encode(
     {
         return message.encode(session, &[]).await;
     }
-    let preview =
-        |parts| Box::pin(session.preview_route(exchange, publication(routing_key, parts)));
+    let preview = |parts| session.preview_route(exchange, publication(routing_key, parts));
     let (path, mut destinations) = (preview(typed.clone()).await?, Vec::new());
     for step in &path.steps {
         if let Target::Queue(name) | Target::Topic(name) = step.to.clone().into() {

@@ -206,7 +206,7 @@ pub(super) async fn apply(request: &ViewRequest<'_>) -> Result<String, Error> {
         let (offset, metadata) = (parse_offset(&offset)?, String::new());
         parsed.push(Offset { topic, partition, offset, leader_epoch: None, metadata });
     }
-    let results = Box::pin(request.session.reset_offsets(&name, parsed)).await?;
+    let results = request.session.reset_offsets(&name, parsed).await?;
     let reset = results.iter().filter(|result| result.is_ok()).count();
     match results.into_iter().find_map(Result::err) {
         Some(error) => Err(error.about(format!("{reset} of {count} offsets were reset"))),
@@ -216,6 +216,6 @@ pub(super) async fn apply(request: &ViewRequest<'_>) -> Result<String, Error> {
 
 pub(super) async fn delete(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Delete { name } = request.input()?;
-    Box::pin(request.session.delete_group(&name, Routing::Forward)).await?;
+    request.session.delete_group(&name, Routing::Forward).await?;
     json(&json!({}))
 }

@@ -25,7 +25,7 @@ struct CreateInput {
 pub(super) async fn create(request: &ViewRequest<'_>) -> Result<String, Error> {
     let CreateInput { name, settings } = request.input()?;
     let create = Create { queue: name, settings, validate_only: false, if_not_exists: false };
-    let (_, name) = Box::pin(request.session.create_queue(create)).await?;
+    let (_, name) = request.session.create_queue(create).await?;
     to_json(&json!({ "name": name }))
 }
 
@@ -41,7 +41,7 @@ struct AlterInput {
 
 pub(super) async fn alter(request: &ViewRequest<'_>) -> Result<String, Error> {
     let AlterInput { name, set, reset } = request.input()?;
-    Box::pin(request.session.alter_queue(&name, set, reset, false)).await?;
+    request.session.alter_queue(&name, set, reset, false).await?;
     to_json(&json!({}))
 }
 
@@ -73,13 +73,13 @@ pub(super) async fn send(request: &ViewRequest<'_>) -> Result<String, Error> {
 
 pub(super) async fn purge(request: &ViewRequest<'_>) -> Result<String, Error> {
     let QueueName { name } = request.input()?;
-    let purged = Box::pin(request.session.purge_queue(&name)).await?;
+    let purged = request.session.purge_queue(&name).await?;
     to_json(&json!({ "purged": purged }))
 }
 
 pub(super) async fn delete(request: &ViewRequest<'_>) -> Result<String, Error> {
     let QueueName { name } = request.input()?;
-    Box::pin(request.session.delete_queue(&name)).await?;
+    request.session.delete_queue(&name).await?;
     to_json(&json!({}))
 }
 
@@ -92,6 +92,6 @@ struct DeleteMessagesInput {
 
 pub(super) async fn delete_messages(request: &ViewRequest<'_>) -> Result<String, Error> {
     let DeleteMessagesInput { name, ids } = request.input()?;
-    let result = Box::pin(request.session.delete_messages(&name, ids)).await?;
+    let result = request.session.delete_messages(&name, ids).await?;
     to_json(&json!({ "deleted": result.deleted, "skipped": result.skipped }))
 }

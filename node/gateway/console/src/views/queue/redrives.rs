@@ -21,7 +21,7 @@ struct StartInput {
 pub(super) async fn start(request: &ViewRequest<'_>) -> Result<String, Error> {
     let StartInput { name: queue, target, filter, per_second, max, dry_run } = request.input()?;
     let redrive = Redrive { queue, target, filter, per_second, max, dry_run, ..Redrive::default() };
-    let number = Box::pin(request.session.start_redrive(redrive)).await?;
+    let number = request.session.start_redrive(redrive).await?;
     to_json(&json!({ "number": number.to_string() }))
 }
 
@@ -36,7 +36,7 @@ pub(super) async fn cancel(request: &ViewRequest<'_>) -> Result<String, Error> {
     let CancelInput { name, number } = request.input()?;
     let invalid = |_| Error::invalid("number", "not an integer", "the number of a redrive");
     let number = number.parse().map_err(invalid)?;
-    let status = Box::pin(request.session.cancel_redrive(&name, number)).await?;
+    let status = request.session.cancel_redrive(&name, number).await?;
     to_json(&json!({ "status": status_name(status) }))
 }
 

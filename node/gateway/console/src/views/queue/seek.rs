@@ -36,7 +36,7 @@ async fn first_message(
     let mut next = Some(from);
     // A page is empty if all the offsets that it examined are settled.
     while let Some(from) = next {
-        let page = Box::pin(session.peek(queue, from, 1)).await?;
+        let page = session.peek(queue, from, 1).await?;
         if let Some((message, _)) = page.messages.first() {
             return Ok(offset_of(&message.message_id).map(|offset| (offset.0, message.sent_ms)));
         }

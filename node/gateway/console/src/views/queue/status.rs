@@ -36,7 +36,7 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let (description, tasks, activity) = tokio::join!(
         with_timeout(&name, session.describe_queue(&name)),
         with_timeout(&name, session.redrives(&name)),
-        Box::pin(session.activity()),
+        session.activity(),
     );
     let activity = activity?;
     let own = activity.queues().find(|queue| queue.queue == name);

@@ -38,7 +38,7 @@ pub(super) async fn create(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Input { name: topic, partitions, settings } = request.input()?;
     let (validate_only, if_not_exists) = (false, false);
     let topic = NewTopic { topic, partitions, settings, validate_only, if_not_exists, queue: None };
-    Box::pin(request.session.create_topic(topic)).await?;
+    request.session.create_topic(topic).await?;
     json(&json!({}))
 }
 
@@ -51,7 +51,7 @@ pub(super) async fn alter(request: &ViewRequest<'_>) -> Result<String, Error> {
         reset: Vec<String>,
     }
     let Input { name, set, reset } = request.input()?;
-    Box::pin(request.session.alter_topic(&name, set, reset, false)).await?;
+    request.session.alter_topic(&name, set, reset, false).await?;
     json(&json!({}))
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn add_partitions(request: &ViewRequest<'_>) -> Result<String, 
         total: u32,
     }
     let Input { name, total } = request.input()?;
-    Box::pin(request.session.add_partitions(&name, total, false)).await?;
+    request.session.add_partitions(&name, total, false).await?;
     json(&json!({}))
 }
 
@@ -121,7 +121,7 @@ pub(super) async fn purge(request: &ViewRequest<'_>) -> Result<String, Error> {
         for &partition in some {
             targets.push(DeleteTarget { topic: name.clone(), partition, before });
         }
-        let results = Box::pin(request.session.delete_records(targets)).await;
+        let results = request.session.delete_records(targets).await;
         let results = results.unwrap_or_else(|error| vec![Err(error)]);
         purged += results.iter().flatten().count();
         if let Some(error) = results.into_iter().find_map(Result::err) {
@@ -140,6 +140,6 @@ pub(super) async fn delete(request: &ViewRequest<'_>) -> Result<String, Error> {
         name: String,
     }
     let Input { name } = request.input()?;
-    Box::pin(request.session.delete_topic(&name)).await?;
+    request.session.delete_topic(&name).await?;
     json(&json!({}))
 }

@@ -28,7 +28,7 @@ async fn describe(
     name: &str,
 ) -> Result<Vec<PartitionDescription>, Error> {
     let deadline = Instant::now() + SIZES_TIMEOUT;
-    let topic = Box::pin(request.session.describe_topic_until(name, deadline)).await?;
+    let topic = request.session.describe_topic_until(name, deadline).await?;
     if topic.is_queue { Err(Error::unknown_topic(name)) } else { Ok(topic.partitions) }
 }
 
@@ -39,12 +39,11 @@ fn offsets(size: PartitionSize) -> u64 {
 pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Named { name } = request.params()?;
     let session = request.session;
-    let (partitions, activity) =
-        tokio::join!(describe(request, &name), Box::pin(session.activity()));
+    let (partitions, activity) = tokio::join!(describe(request, &name), session.activity());
     let (partitions, activity) = (partitions?, activity?);
     let mut settings = Vec::new();
     if session.can(Operation::DescribeTopic, &name) {
-        (settings, _) = Box::pin(session.topic_settings(&name)).await?;
+        (settings, _) = session.topic_settings(&name).await?;
     }
     let settings = settings
         .iter()
@@ -111,7 +110,7 @@ pub(super) async fn partitions(request: &ViewRequest<'_>) -> Result<String, Erro
 pub(super) async fn consumers(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Named { name } = request.params()?;
     let names = request.session.topic_subscriptions(&name)?;
-    let activity = Box::pin(request.session.activity()).await?;
+    let activity = request.session.activity().await?;
     let groups = activity.groups().filter_map(|group| {
         Some((group.topics.iter().find(|topic| topic.topic == name)?.lag, group))
     });

@@ -111,7 +111,7 @@ async fn an_event_that_is_replayed_into_a_replaced_queue_is_not_lost() {
     // An update installs a generation after the event, while a replay still names the old queue.
     Box::pin(admin(&node).restart(&mut old.clone(), 1)).await.unwrap();
     let replay = Redrive { queue: parked, target: target.clone(), ..Redrive::default() };
-    Box::pin(session.start_redrive(replay)).await.unwrap();
+    session.start_redrive(replay).await.unwrap();
     eventually("the event is replayed", async || has_event(&target).await).await;
     Box::pin(admin(&node).update(key(), settings())).await.unwrap();
 
