@@ -6,7 +6,7 @@
 # Build output is kept outside the clone, so that a second clone reuses the compiled dependencies.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/kontiki/target
 
-# The build that `make run`, `make demo` and `make sim` use: dev or release.
+# The build that `make run`, `make demo` and `make sim` use: dev, edit or release.
 BUILD ?= dev
 # Symlinks to the most recently built binaries.
 BIN := $(CARGO_TARGET_DIR)/bin
@@ -26,7 +26,7 @@ BASE ?= HEAD
 
 .PHONY: help
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: prepare
 prepare: ## Install the system packages that the build needs
@@ -56,29 +56,31 @@ docs: ## Build the manual as a site with search, and print its address
 	@scripts/docs build
 
 .PHONY: check
-check: ## Run the format check, lints and unit tests of changed crates; BASE=HEAD
+check: ## Test the changed crates and their dependents, and lint them; BASE=HEAD
 	@scripts/prepare lint
 	@scripts/check $(BASE)
 
 .PHONY: test
-test: ## Run unit and integration tests, fixed simulation seeds, released data and the example programs
+test: ## Run unit and integration tests, a few simulations, released data and the tutorial's programs
 	@scripts/prepare test
 	@scripts/test test
 
 # Targets that are given together share one run, in which they overlap.
-.PHONY: lint test-compat test-sim checks
+.PHONY: lint test-compat test-extended test-sim checks
 lint: checks ## Run the format checks, lints and type checks of all languages
 test-compat: checks ## Test third-party clients, the console in a browser, the chart and the packages
-test-sim: checks ## Run a few fresh simulation seeds, and detect each deliberate bug
-lint test-compat test-sim: ; @:
+test-extended: checks ## Test the model, the Python package, the manual, encryption and the build cache
+test-sim: checks ## Run fixed and fresh simulation seeds, and detect a tenth of the deliberate bugs
+lint test-compat test-extended test-sim: ; @:
 checks:
 	@scripts/prepare $(if $(filter test-compat,$(MAKECMDGOALS)),compat,lint)
-	@scripts/test $(patsubst test-%,%,$(filter lint test-compat test-sim,$(MAKECMDGOALS)))
+	@scripts/test $(patsubst test-%,%,$(filter lint test-compat test-extended test-sim,$(MAKECMDGOALS)))
 
 .PHONY: test-all
 test-all: test ## Run all of the above, release build tests, long simulations and cargo-deny
 	@$(MAKE) --no-print-directory lint test-compat
-	BUILD=release scripts/test integration released tutorial python docs
+	scripts/test extended seeds model-mutants
+	BUILD=release scripts/test integration encrypted released tutorial python docs
 	BUILD=release scripts/test clients deployment
 	BUILD=release scripts/test differential
 	BUILD=release scripts/test applications
@@ -86,7 +88,7 @@ test-all: test ## Run all of the above, release build tests, long simulations an
 	BUILD=release scripts/test links diagnosis
 	BUILD=release scripts/test docs-reverse
 	BUILD=release scripts/test benchmarks
-	scripts/test deny long-simulation
+	scripts/test deny release-lints long-simulation
 
 .PHONY: bench
 bench: build ## Run a short version of each benchmark; SAVE=yes updates node/bench/RESULTS.md
@@ -106,8 +108,3 @@ demo: prepare ## Send a file through a cluster, kill the leader, and verify the 
 sim: prepare ## Run the cluster simulation; SEEDS=300 PROFILE=swarm, or MINUTES=10
 	@scripts/build $(BUILD) kontiki-sim
 	$(BIN)/kontiki-sim run $(if $(MINUTES),--minutes $(MINUTES),--seeds $(SEEDS)) --profile $(PROFILE)
-
-.PHONY: mutant-seeds
-mutant-seeds: prepare ## Update the seeds that detect the simulation's deliberate bugs
-	@scripts/build $(BUILD) kontiki-sim
-	$(BIN)/kontiki-sim mutants --seeds 200 --save simulation/mutant-seeds.txt
