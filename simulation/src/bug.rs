@@ -4,8 +4,6 @@ use kontiki_raft::mutant::{self as raft_mutant, Mutant as RaftMutant};
 use kontiki_state::mutant::{self as state_mutant, Mutant as StateMutant};
 use strum::VariantArray as _;
 
-use crate::profile::Profile;
-
 /// A mutant: a deliberate bug that can be enabled for a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
@@ -29,62 +27,6 @@ impl Bug {
         match self {
             Self::Raft(bug) => bug.into(),
             Self::Queues(bug) => bug.into(),
-        }
-    }
-
-    /// Returns the simulation profile that detects this deliberate bug soonest.
-    #[must_use]
-    pub fn profile(self) -> Profile {
-        let lease_mutants = [RaftMutant::VoteAfterRestart, RaftMutant::TransferWithinLease];
-        match self {
-            // Only frequent power losses expose this bug.
-            Self::Raft(RaftMutant::AckBeforeSync) => Profile::Disk,
-            Self::Raft(RaftMutant::TrustOlderDisk)
-            | Self::Queues(StateMutant::EmptyDiskFoundsAgain) => Profile::Identity,
-            Self::Queues(
-                StateMutant::QueueLimitDropsTooMany
-                | StateMutant::QueueDeleteDropsOutbox
-                | StateMutant::CatalogLeaseNeverEnds,
-            ) => Profile::Conservation,
-            Self::Queues(StateMutant::HealthIgnoresReplicas) => Profile::Membership,
-            Self::Queues(StateMutant::RestoreReusesIds) => Profile::Restore,
-            Self::Queues(StateMutant::MirrorClosesGaps) => Profile::Moves,
-            Self::Queues(StateMutant::GrowthRehashesGroups) => Profile::Growth,
-            Self::Queues(
-                StateMutant::CompactionDropsLatest | StateMutant::CompactionTombstoneGoesFirst,
-            ) => Profile::Compaction,
-            Self::Queues(
-                StateMutant::TransactionCommitDropsWrite
-                | StateMutant::TransactionAbortPerformsWrites
-                | StateMutant::TransactionPinnedLeaseExpires
-                | StateMutant::TransactionKeyIgnored,
-            ) => Profile::Transactions,
-            Self::Queues(
-                StateMutant::TransactionAbortedRangeMissing
-                | StateMutant::TransactionStableOffsetIgnoresOpen
-                | StateMutant::TransactionPendingOffsetsIgnored
-                | StateMutant::TransactionTimeoutNeverAborts,
-            ) => Profile::KafkaTransactions,
-            Self::Raft(
-                RaftMutant::PurgeDuringSnapshot
-                | RaftMutant::LeadWhileStalled
-                | RaftMutant::TicksFillChannel
-                | RaftMutant::ShortHeartbeatTimeout
-                | RaftMutant::KeepWrongConnection
-                | RaftMutant::LearnerInQuorum
-                | RaftMutant::NoQuorumProbe
-                | RaftMutant::IgnoreReadErrors,
-            ) => Profile::Liveness,
-            Self::Raft(bug) if lease_mutants.contains(&bug) => Profile::Leases,
-            Self::Queues(_) if self.name().starts_with("group-") => Profile::Groups,
-            Self::Queues(_) if self.name().starts_with("move-") => Profile::Moves,
-            Self::Queues(_) if self.name().starts_with("amqp-") => Profile::Amqp,
-            Self::Queues(_) if self.name().starts_with("events-") => Profile::Events,
-            Self::Queues(_) if self.name().starts_with("schemas-") => Profile::Schemas,
-            Self::Queues(
-                StateMutant::QueueConsumersForgotten | StateMutant::QueueDetachKeepsLeases,
-            ) => Profile::Consumers,
-            Self::Raft(_) | Self::Queues(_) => Profile::Nemesis,
         }
     }
 

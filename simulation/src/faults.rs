@@ -162,15 +162,22 @@ impl Nemesis {
         let mut scheduled = Vec::new();
         let kinds: Vec<&FaultKind> =
             KINDS.iter().filter(|kind| params.kinds.contains(&kind.name)).collect();
-        let mut at = from;
+        let (mut at, mut until) = (from, from);
         let end = from + params.work_ms;
         let mut number = 0;
         while let Some(kind) = kinds.choose(&mut rng) {
-            at += rng.random_range(params.fault_interval_ms / 4..params.fault_interval_ms * 7 / 4);
+            let (interval, (shortest, longest)) = (params.fault_interval_ms, kind.duration_ms);
+            let duration = if params.is_scripted {
+                at = until + interval;
+                shortest.midpoint(longest)
+            } else {
+                at += rng.random_range(interval / 4..interval * 7 / 4);
+                rng.random_range(shortest..=longest)
+            };
             if at >= end {
                 break;
             }
-            let until = (at + rng.random_range(kind.duration_ms.0..=kind.duration_ms.1)).min(end);
+            until = (at + duration).min(end);
             if !dropped.contains(&number) {
                 let fault_seed = derive_seed(params.seed, &format!("fault {number}"));
                 let (name, detail) = (kind.name.to_owned(), kind.description.to_owned());
@@ -254,6 +261,10 @@ impl Nemesis {
 
 /// Picks a running node to impair, without exceeding the limit on nodes impaired at once.
 fn pick_victim(cluster: &Cluster, rng: &mut SmallRng) -> Result<u32, String> {
+    if cluster.params.is_scripted {
+        let leader = cluster.leader(1).filter(|node| cluster.may_impair(*node));
+        return leader.ok_or_else(|| "the shard has no leader that may be impaired".to_owned());
+    }
     let up: Vec<u32> = cluster.running_nodes().collect();
     let node = *up.choose(rng).ok_or("no node is running")?;
     // Half of the time, pick a shard's leader, because leader failures expose more bugs.

@@ -3,9 +3,11 @@
 
 mod consumers;
 mod growth;
+mod leases;
 mod mixed;
 mod moves;
 mod scenario;
+mod script;
 mod settings;
 mod sizes;
 
@@ -15,6 +17,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
+pub use self::script::Script;
 pub use self::sizes::MessageSizes;
 use crate::entropy::derive_seed;
 use crate::faults::{KINDS, SCENARIO, Scenario};
@@ -250,6 +253,8 @@ pub struct SeedParams {
     pub kinds: Vec<&'static str>,
     /// The only fault in a run of the `liveness` profile.
     pub scenario: Option<Scenario>,
+    /// Whether faults follow each other at fixed times, and prefer the first data shard's leader.
+    pub is_scripted: bool,
     /// Average time between two injected faults.
     pub fault_interval_ms: u64,
     /// Duration of the part of a run in which clients send requests and faults are injected.
@@ -388,6 +393,7 @@ impl SeedParams {
             clients,
             kinds,
             scenario: None,
+            is_scripted: false,
             fault_interval_ms,
             work_ms: duration_ms.unwrap_or(30_000),
             latency_min: Duration::from_micros(500),
@@ -440,30 +446,6 @@ impl SeedParams {
                 (self.kinds, self.nodes) = (vec!["founder-disk-lost"], node_count.unwrap_or(3));
                 self.bootstrap_nodes = 1;
             }
-        }
-        self
-    }
-
-    /// Sets up a run that tests leader leases: the leases are long, and some clients are able to
-    /// detect stale reads.
-    fn with_long_leases(mut self, node_count: Option<u32>) -> Self {
-        let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "leases"));
-        // Use five nodes in half of the runs, so that the leader's replica can be moved to a node
-        // that has none.
-        self.nodes = node_count.unwrap_or(if rng.random_bool(0.5) { 3 } else { 5 });
-        self.bootstrap_nodes = self.nodes;
-        self.clients = vec![
-            Workload::AllNodesWriter,
-            Workload::AllNodesReader,
-            Workload::TailingConsumer,
-            Workload::IdempotentProducer,
-        ];
-        self.cluster.shards = 1;
-        self.raft.election_timeout_ms_min = rng.random_range(600..=1_400);
-        self.raft.election_timeout_ms_max =
-            self.raft.election_timeout_ms_min + self.raft.heartbeat_ms;
-        if rng.random_bool(0.25) {
-            self.clients.extend(Suite::Groups.clients());
         }
         self
     }

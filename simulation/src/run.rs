@@ -22,7 +22,7 @@ use crate::cluster::{AdminCommand, CLIENT_PORT, ClientHost, Cluster, Connector, 
 use crate::entropy::{self, EPOCH_S, derive_seed};
 use crate::faults::{Nemesis, Scenario};
 use crate::history::{ClientId, Ms, Recorder};
-use crate::profile::{Profile, SeedParams};
+use crate::profile::SeedParams;
 use crate::report::{Plan, RunResult};
 use crate::trace::Trace;
 use crate::workload::{
@@ -32,16 +32,10 @@ use crate::workload::{
 /// The validated inputs of a run.
 #[derive(Debug, Clone)]
 pub struct Spec {
-    /// The seed.
-    pub seed: u64,
-    /// The profile, which selects the workload and the faults of the run.
-    pub profile: Profile,
-    /// Number of nodes; `None`: chosen by the seed.
-    pub nodes: Option<u32>,
-    /// How long clients run and faults are injected; `None`: the default of the run's profile.
-    pub duration_ms: Option<u64>,
-    /// Whether to run only the clients of the profile, even if the seed would mix in others.
-    pub is_unmixed: bool,
+    /// The name of the profile or script.
+    pub profile: String,
+    /// The parameters that the profile or script has derived from the seed.
+    pub params: SeedParams,
     /// Numbers of the planned faults to skip.
     pub drop: Vec<usize>,
     /// The mutant (deliberate bug) to enable.
@@ -74,7 +68,7 @@ const REBALANCE_MS: Ms = 500;
 #[must_use]
 pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evidence) {
     let started = entropy::real_ms();
-    entropy::arm(derive_seed(spec.seed, "process"));
+    entropy::arm(derive_seed(spec.params.seed, "process"));
     if let Some(mutant) = spec.mutant {
         mutant.arm();
     } else {
@@ -82,9 +76,7 @@ pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evide
         kontiki_state::accounting::make_fatal();
     }
     crate::cluster::capture_logs(trace.clone());
-    let derive = if spec.is_unmixed { SeedParams::unmixed } else { SeedParams::new };
-    let params = derive(spec.seed, spec.profile, spec.nodes, spec.duration_ms);
-    let mut run = Run::new(params, trace.clone());
+    let mut run = Run::new(spec.params.clone(), trace.clone());
     let violation =
         run.run_phases(spec, announce).and_then(|()| match check::first_violation(&run.evidence) {
             Some(violation) => Err(violation),
@@ -93,8 +85,8 @@ pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evide
     let (hash, events) = trace.hash();
     let operations = counts::operations(&run.evidence);
     let finished = RunResult {
-        seed: spec.seed,
-        profile: spec.profile.name().to_owned(),
+        seed: spec.params.seed,
+        profile: spec.profile.clone(),
         mutant: spec.mutant.map(|mutant| mutant.name().to_owned()),
         plan: run.plan(),
         hash,

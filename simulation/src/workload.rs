@@ -135,6 +135,8 @@ pub enum Workload {
     Overfiller,
     /// Deletes queues whose dead letters are in transit.
     QueueDeleter,
+    /// Like `QueueDeleter`, but the dead-letter queue is created only after the deletions.
+    BlockedQueueDeleter,
     /// Creates a binding, then publishes a matching message through every node.
     BindingPublisher,
     /// Writes as an idempotent producer to a topic with `durability=leader`.
@@ -372,7 +374,10 @@ pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
         Workload::AllNodesWriter => all_nodes::write(context).await,
         Workload::AllNodesReader => all_nodes::read(context).await,
         Workload::Overfiller => Box::pin(ledger::limits::run(context)).await?,
-        Workload::QueueDeleter => Box::pin(ledger::deletions::run(context)).await?,
+        Workload::QueueDeleter | Workload::BlockedQueueDeleter => {
+            Box::pin(ledger::deletions::run(context, kind == Workload::BlockedQueueDeleter))
+                .await?;
+        }
         Workload::BindingPublisher => Box::pin(ledger::bindings::run(context)).await?,
         Workload::LeaderOnlyProducer => Box::pin(ledger::producers::run(context)).await?,
         Workload::Restorer => Box::pin(ledger::restore::run(context)).await?,

@@ -9,7 +9,16 @@ fn simulate(arguments: &[&str]) -> Output {
 
 #[test]
 fn summary_counts_passed_seeds() {
-    let output = simulate(&["run", "--seeds", "1", "--profile", "calm"]);
+    let output = simulate(&[
+        "run",
+        "--seeds",
+        "1",
+        "--profile",
+        "calm",
+        "--duration-ms",
+        "1000",
+        "--unmixed",
+    ]);
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && report.contains("1 passed, 0 failed"), "{report}");
 }

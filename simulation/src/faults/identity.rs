@@ -34,7 +34,11 @@ const SETTLE_MS: Ms = 200;
 
 impl Fault for OlderDisk {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let node = pick_victim(cluster, &mut self.rng)?;
+        let mut node = pick_victim(cluster, &mut self.rng)?;
+        if cluster.params.is_scripted {
+            // Choose a follower: a new leader would not know what the node had acknowledged.
+            node = node % cluster.params.nodes + 1;
+        }
         require_no_other_fault(cluster)?;
         cluster.impair(node, number);
         self.node = node;

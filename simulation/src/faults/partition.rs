@@ -22,7 +22,8 @@ struct Isolate {
 impl Fault for Isolate {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
         let node = pick_victim(cluster, &mut self.rng)?;
-        let from_clients = self.rng.random_bool(0.5);
+        // Scripts need the responses of the isolated node.
+        let from_clients = self.rng.random_bool(0.5) && !cluster.params.is_scripted;
         let name = host(node);
         cluster.impair(node, number);
         for other in others(cluster, node, from_clients) {

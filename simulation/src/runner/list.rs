@@ -8,13 +8,13 @@ use super::names::{self, NamedItem};
 #[must_use]
 pub fn list() -> String {
     let mut text = String::new();
-    let mutants =
-        names::mutants().into_iter().map(|name| NamedItem { name, description: "" }).collect();
+    let with_script = |name| NamedItem { name, description: names::profile_of(name) };
+    let mutants = names::mutants().into_iter().map(with_script).collect();
     let tables: [(&str, Vec<NamedItem>); 4] = [
         ("Profiles (--profile)", names::profiles()),
         ("Fault kinds", names::fault_kinds()),
         ("Checks and their invariants", names::checks()),
-        ("Mutants: deliberate bugs (--mutant)", mutants),
+        ("Mutants: deliberate bugs (--mutant) and their scripts (--profile)", mutants),
     ];
     for (title, rows) in tables {
         let width = rows.iter().map(|row| row.name.len()).max().unwrap_or_default();

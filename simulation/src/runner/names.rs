@@ -6,7 +6,7 @@ use kontiki_checks::check::ALL;
 
 use crate::bug::Bug;
 use crate::faults::KINDS;
-use crate::profile::Profile;
+use crate::profile::{Profile, Script};
 
 /// A name and its description.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,11 +45,11 @@ pub fn mutants() -> Vec<&'static str> {
     Bug::all().map(Bug::name).collect()
 }
 
-/// Returns the simulation profile that detects the named deliberate bug soonest.
+/// Returns the value of `--profile` that exposes the named deliberate bug.
 #[must_use]
 pub fn profile_of(mutant: &str) -> &'static str {
     let bug = Bug::all().find(|bug| bug.name() == mutant);
-    bug.map_or(Profile::Nemesis, Bug::profile).name()
+    bug.and_then(Script::exposing).map_or(Profile::Nemesis.name(), |script| script.name)
 }
 
 /// Returns the events that must occur at least once in a large batch of simulation runs. If one is
@@ -73,8 +73,9 @@ pub fn invariant(check: &str) -> Option<&'static str> {
 /// Returns the value parser for `--profile`.
 #[must_use]
 pub fn profile_parser() -> PossibleValuesParser {
-    let values = profiles().into_iter();
-    PossibleValuesParser::new(values.map(|p| PossibleValue::new(p.name).help(p.description)))
+    let profiles = profiles().into_iter().map(|p| PossibleValue::new(p.name).help(p.description));
+    let scripts = Script::all().map(|script| PossibleValue::new(script.name).hide(true));
+    PossibleValuesParser::new(profiles.chain(scripts))
 }
 
 /// Returns the value parser for `--mutant`.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::run_config::RunConfig;
 use super::{Verdict, orphan, terminal};
 use crate::bug::Bug;
-use crate::profile::Profile;
+use crate::profile::{Profile, Script, SeedParams};
 use crate::report::trace::Trace;
 use crate::report::{Details, Plan, RunResult};
 use crate::run::{Spec, run as simulate};
@@ -84,20 +84,29 @@ pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
     Ok(Verdict::Passed)
 }
 
+fn seed_params(config: &RunConfig) -> anyhow::Result<SeedParams> {
+    let name = &config.profile;
+    if let Some(script) = Script::all().find(|script| script.name == name) {
+        let has_overrides = config.nodes.is_some() || config.duration_ms.is_some();
+        anyhow::ensure!(!has_overrides, "{name} does not support --nodes or --duration-ms");
+        return Ok(script.params(config.seed));
+    }
+    let profile = Profile::ALL.into_iter().find(|profile| profile.name() == name);
+    let profile = profile.with_context(|| format!("unknown profile {name}"))?;
+    let derive = if config.unmixed { SeedParams::unmixed } else { SeedParams::new };
+    Ok(derive(config.seed, profile, config.nodes, config.duration_ms))
+}
+
 /// Runs the seed that `args` specifies in this process.
 fn run_from_args(args: &OneArgs) -> anyhow::Result<(RunResult, Details)> {
     let config = &args.config;
-    let profile = Profile::ALL.into_iter().find(|profile| profile.name() == config.profile);
     let mutant = config.mutant.as_ref().map(|name| {
         let found = Bug::all().find(|mutant| mutant.name() == name);
         found.with_context(|| format!("unknown mutant {name}"))
     });
     let spec = Spec {
-        seed: config.seed,
-        profile: profile.with_context(|| format!("unknown profile {}", config.profile))?,
-        nodes: config.nodes,
-        duration_ms: config.duration_ms,
-        is_unmixed: config.unmixed,
+        profile: config.profile.clone(),
+        params: seed_params(config)?,
         drop: config.drop.to_vec(),
         mutant: mutant.transpose()?,
     };

@@ -234,6 +234,7 @@ impl Workload {
             | Self::ConnectedConsumer(_)
             | Self::Overfiller
             | Self::QueueDeleter
+            | Self::BlockedQueueDeleter
             | Self::BindingPublisher
             | Self::LeaderOnlyProducer
             | Self::ShardAdder

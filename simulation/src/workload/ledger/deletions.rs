@@ -13,9 +13,13 @@ use crate::history::{LedgerCall, OpResponse};
 
 const DEAD_LETTERS: &str = "deleted-dead";
 
-pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
+/// With `is_blocked`, the dead-letter queue is missing until the end, so that every deletion finds
+/// messages in transit. The run must then be shorter than the timeout for a missing target.
+pub(in crate::workload) async fn run(context: Context, is_blocked: bool) -> Result<(), String> {
     let mut ledger = Ledger::new(context);
-    ledger.create(DEAD_LETTERS, None, None).await?;
+    if !is_blocked {
+        ledger.create(DEAD_LETTERS, None, None).await?;
+    }
     let mut rejected = BTreeSet::new();
     for round in 0_u32.. {
         if ledger.context.stopped() {
@@ -38,6 +42,9 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
             delete_with_retries(&ledger, queue).await?;
         }
         ledger.context.pause().await;
+    }
+    if is_blocked {
+        ledger.create(DEAD_LETTERS, None, None).await?;
     }
     ledger.list(DEAD_LETTERS, &rejected).await.map(drop)
 }
