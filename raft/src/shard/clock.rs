@@ -146,6 +146,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn new_leader_with_a_clock_that_is_behind_does_not_freeze_the_time() {
+        let fixture = Fixture::of(TestClocks::with_offsets(&[-60 * MINUTE, 0, 0]));
+        fixture.progress.set_applied_ms(fixture.nodes.now_ms());
+        for _ in 0..5 {
+            assert!(fixture.error_ms().abs() <= 10, "{}", fixture.error_ms());
+            fixture.nodes.advance(1_000).await;
+            fixture.nodes.exchange_readings().await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn time_jumps_over_cluster_downtime() {
         let fixture = Fixture::of(TestClocks::with_offsets(&[0, -30 * DAY, 0]));
         fixture.progress.set_applied_ms(fixture.nodes.now_ms() - 3 * DAY);

@@ -1,4 +1,4 @@
-//! A node whose disk is full.
+//! A node whose disk is full or has failed.
 
 use std::time::Duration;
 
@@ -64,4 +64,18 @@ async fn an_idempotency_key_needs_as_much_free_space_as_a_record() {
     assert_eq!(error.code, Code::DISK_FULL, "{error}");
     let repeat = node.session.commit_unit(keyed("old")).await.expect("a duplicate is only read");
     assert!(repeat.duplicate.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_disk_fails_before_it_has_joined_stops() {
+    let disk = Disk::new();
+    let mut start = testing::start(&disk, BEGIN_MS);
+    start.initial_members.clear();
+    start.fatal = std::sync::Arc::new(|_| {});
+    let node = testing::TestNode::prepare(start).await;
+    let (mut run, minute) = (node.broker.run(), Duration::from_secs(60));
+    tokio::time::timeout(minute, &mut run).await.expect_err("the node waits to be added");
+
+    disk.faults().fail_next_sync(Device::Rows);
+    tokio::time::timeout(minute, run).await.expect("the node stops").unwrap_err();
 }

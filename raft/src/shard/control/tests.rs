@@ -115,3 +115,18 @@ async fn a_canceled_quarantine_still_stops_the_replica() {
     }
     shard.watch().wait_for(|role| !role.ready).await.unwrap();
 }
+
+/// A leader sends entries before they are synced. In its old term, it could replace those that it
+/// has lost with different ones of the same log id.
+#[tokio::test(start_paused = true)]
+async fn a_restarted_leader_leads_only_in_a_new_term() {
+    let disk = Disk::new();
+    let node = tests::start(tests::config(ONE.node(), &disk));
+    let term = tests::lead(&node, SHARD).await.role().term;
+
+    let restarted = tests::start(tests::config(ONE.node(), &disk.copy()));
+    restarted.open_replicas().await.unwrap();
+    let shard = restarted.shard(SHARD).unwrap();
+    shard.watch().wait_for(|role| role.ready).await.unwrap();
+    assert!(shard.role().term > term);
+}

@@ -444,3 +444,12 @@ fn the_encodings_of_modes_and_reasons_are_frozen() {
         assert_eq!(minicbor::to_vec(reason).unwrap(), [number]);
     }
 }
+
+#[test]
+fn a_node_can_leave_although_the_catalog_has_a_replica_on_each_of_five() {
+    let fixture = Fixture::new("-----", "", 1);
+    let plan = plan::plan_drain(&fixture.state.catalog, NodeId(5), &fixture.observed);
+    assert!(plan.blocked.is_empty(), "{plan:?}");
+    let catalog = plan.moves.iter().find(|it| it.shard == ShardId::CATALOG).unwrap();
+    assert!(catalog.nodes.len() == 4 && !catalog.nodes.contains(&NodeId(5)), "{plan:?}");
+}
