@@ -31,9 +31,14 @@ pub fn list_recursive(directory: &Path) -> Vec<PathBuf> {
 /// # Errors
 /// Fails if the file cannot be read.
 pub fn find_bytes(path: &Path, bytes: &[u8]) -> io::Result<Option<u64>> {
-    let all = fs::read(path)?;
-    let found = all.windows(bytes.len()).position(|window| window == bytes);
-    Ok(found.map(|at| at as u64))
+    Ok(offsets_of(&fs::read(path)?, bytes).first().map(|at| *at as u64))
+}
+
+/// Returns the offsets of `wanted` in `bytes`. Test programs are not optimized, so a loop of their
+/// own would take seconds for each preallocated file.
+#[must_use]
+pub fn offsets_of(bytes: &[u8], wanted: &[u8]) -> Vec<usize> {
+    memchr::memmem::find_iter(bytes, wanted).collect()
 }
 
 /// Flips the lowest bit of the byte at offset `at`.

@@ -69,11 +69,12 @@ fn read_log(cluster: &Cluster) -> String {
 fn find_victims(data: &Path) -> Vec<(PathBuf, u64)> {
     let mut found = Vec::new();
     for path in files::list_recursive(&data.join("segments")) {
-        for (at, header) in (0..).zip(std::fs::read(&path).unwrap().windows(8)) {
-            if let [b'k', b'f', b'r', b'1', 0, 0, high, low] = *header
+        let bytes = std::fs::read(&path).unwrap();
+        for at in files::offsets_of(&bytes, b"kfr1\0\0") {
+            if let [high, low, ..] = bytes[at + 6..]
                 && usize::from(u16::from_be_bytes([high, low])) >= VICTIM.len()
             {
-                found.push((path.clone(), at));
+                found.push((path.clone(), at as u64));
             }
         }
     }

@@ -52,7 +52,7 @@ fn find_text(data: &Path, path: &Path, text: &str) -> Option<u64> {
         let key = directory::read(data, Some(&KeyFile::load(&file).unwrap())).unwrap().unwrap().key;
         StreamCipher::new(&key, &bytes).unwrap().apply(0, &mut bytes);
     }
-    bytes.windows(text.len()).position(|it| it == text.as_bytes()).map(|at| at as u64)
+    files::offsets_of(&bytes, text.as_bytes()).first().map(|at| *at as u64)
 }
 
 /// Damages each SST file that has `text`, and removes its parity.
