@@ -22,13 +22,16 @@ pub struct Hello {
     #[prost(uint32, tag = "5")]
     pub promise_ms: u32,
     /// The clocks of the node that accepts the connection. Absent if it runs an older release, which
-    /// must not be sent clock requests.
+    /// rejects clock requests.
     #[prost(message, optional, tag = "6")]
     pub clock: ::core::option::Option<ClockReading>,
     /// The address at which other nodes reach the connecting node. A receiver that has lost its data
     /// can use it to rejoin the cluster.
     #[prost(string, tag = "7")]
     pub peer_address: ::prost::alloc::string::String,
+    /// Whether the node that accepts the connection reassembles FRAGMENT frames.
+    #[prost(bool, tag = "8")]
+    pub accepts_fragments: bool,
 }
 /// A node's clocks, in milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -66,6 +69,12 @@ pub struct Frame {
     /// Set in a CLOCK_REPLY frame.
     #[prost(message, optional, tag = "9")]
     pub clock: ::core::option::Option<ClockReading>,
+    /// If the body and the payloads were sent in fragments: their lengths, in order.
+    #[prost(uint64, repeated, tag = "10")]
+    pub part_lengths: ::prost::alloc::vec::Vec<u64>,
+    /// In a PRE_VOTE_REPLY frame: the sender is the leader, and expects to keep its quorum.
+    #[prost(bool, tag = "11")]
+    pub keeps_leading: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SnapshotPart {
@@ -627,6 +636,9 @@ pub struct StatusResponse {
     /// On the catalog's leader: the most urgent replica moves that cannot start.
     #[prost(message, repeated, tag = "15")]
     pub waiting_moves: ::prost::alloc::vec::Vec<status_response::WaitingMove>,
+    /// The resources of which the node is short. Not set by older releases.
+    #[prost(message, repeated, tag = "16")]
+    pub shortages: ::prost::alloc::vec::Vec<status_response::Shortage>,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {
@@ -769,6 +781,18 @@ pub mod status_response {
         /// Whether no replica has an intact copy.
         #[prost(bool, tag = "4")]
         pub lost: bool,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Shortage {
+        /// "cpu", "network", "disk_syncs" or "disk_reads". Later releases may add resources.
+        #[prost(string, tag = "1")]
+        pub resource: ::prost::alloc::string::String,
+        /// How long work has recently waited for it.
+        #[prost(uint64, tag = "2")]
+        pub delay_ms: u64,
+        /// For the network: the nodes whose links are full.
+        #[prost(uint32, repeated, tag = "3")]
+        pub peers: ::prost::alloc::vec::Vec<u32>,
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1271,6 +1295,9 @@ pub enum FrameKind {
     /// Requests the receiving node's current time. The frame's shard and replica ids are ignored.
     Clock = 11,
     ClockReply = 12,
+    /// `payloads` has bytes of the next frame of `shard` and `session`. `sequence` is the number of its
+    /// bytes that remain, these included.
+    Fragment = 13,
 }
 impl FrameKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1292,6 +1319,7 @@ impl FrameKind {
             Self::Error => "FRAME_KIND_ERROR",
             Self::Clock => "FRAME_KIND_CLOCK",
             Self::ClockReply => "FRAME_KIND_CLOCK_REPLY",
+            Self::Fragment => "FRAME_KIND_FRAGMENT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1310,6 +1338,7 @@ impl FrameKind {
             "FRAME_KIND_ERROR" => Some(Self::Error),
             "FRAME_KIND_CLOCK" => Some(Self::Clock),
             "FRAME_KIND_CLOCK_REPLY" => Some(Self::ClockReply),
+            "FRAME_KIND_FRAGMENT" => Some(Self::Fragment),
             _ => None,
         }
     }
@@ -1370,7 +1399,8 @@ pub mod raft_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Raft transport between two nodes. All shards share one stream in each direction.
+    /// Raft transport between two nodes. All shards share two streams in each direction, on separate
+    /// connections: one for entries, and one for heartbeats and votes.
     #[derive(Debug, Clone)]
     pub struct RaftClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1602,7 +1632,8 @@ pub mod raft_server {
             tonic::Status,
         >> + std::marker::Send;
     }
-    /// Raft transport between two nodes. All shards share one stream in each direction.
+    /// Raft transport between two nodes. All shards share two streams in each direction, on separate
+    /// connections: one for entries, and one for heartbeats and votes.
     #[derive(Debug)]
     pub struct RaftServer<T> {
         inner: Arc<T>,

@@ -1,4 +1,8 @@
-//! Lets elections finish while disk syncs take longer than the election timeout.
+//! Withholds pre-votes while a leader is only late, or while an election waits for a disk.
+//!
+//! A follower is *patient* while the connection on which its leader's last heartbeat arrived is
+//! open, for up to `raft.leader_patience_ms` after that heartbeat. It then grants no pre-vote, and
+//! asks only the leader, whose response tells whether it still leads.
 //!
 //! An election needs four syncs in sequence: the candidate's vote, the voters' votes, and then the
 //! result on the leader and on its followers. openraft's election timer keeps running meanwhile, so
@@ -14,7 +18,7 @@
 //!
 //! On fast disks, these pauses last a few milliseconds. They only delay votes, so leases stay safe.
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use kontiki_storage::id::ReplicaId;
@@ -45,11 +49,47 @@ struct State {
     paused_until: Option<Instant>,
     /// The latest term for which a replica with a lower id got a pre-vote, and when it first did.
     rival: Option<(u64, Instant)>,
+    contact: Option<Contact>,
+}
+
+/// The last heartbeat that a follower has received.
+struct Contact {
+    leader: ReplicaId,
+    term: u64,
+    at: Instant,
+    /// Has a strong reference while the heartbeat's connection is open.
+    connection: Weak<()>,
 }
 
 impl Election {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().expect("nothing panics under this lock")
+    }
+
+    /// Records a heartbeat of the leader of `term`.
+    pub(crate) fn record_contact(&self, leader: ReplicaId, term: u64, connection: Weak<()>) {
+        let contact = &mut self.lock().contact;
+        if contact.as_ref().is_none_or(|known| known.term <= term) {
+            *contact = Some(Contact { leader, term, at: Instant::now(), connection });
+        }
+    }
+
+    /// Returns the leader that the pre-vote `request` would depose, if this replica is still patient
+    /// with it.
+    pub(crate) fn late_leader(
+        &self,
+        request: &VoteRequest,
+        patience: Duration,
+    ) -> Option<ReplicaId> {
+        let (state, candidate) = (self.lock(), request.vote.leader_id);
+        let Contact { leader, term, at, connection } = state.contact.as_ref()?;
+        let is_deposed = candidate.term > term + 1 || candidate.voted_for == leader.0;
+        (!is_deposed && connection.strong_count() > 0 && at.elapsed() < patience).then_some(*leader)
+    }
+
+    /// Ends the patience with the leader, unless it has sent a heartbeat `since`.
+    pub(crate) fn end_patience(&self, since: Instant) {
+        self.lock().contact.take_if(|contact| contact.at < since);
     }
 
     /// Whether this replica may grant a pre-vote.

@@ -25,7 +25,13 @@ pub trait Dialer: Send + Sync {
         self.dial(address)
     }
 
-    /// Returns a channel to `host:port` that connects lazily.
+    /// Returns a channel with a dedicated connection, for the Raft entries of all shards.
+    fn dial_for_entries(&self, address: &str) -> Channel {
+        self.dial_dedicated(address)
+    }
+
+    /// Returns a channel to `host:port` that connects lazily. It is the control connection, which
+    /// carries heartbeats and votes, so all its messages must be small.
     fn dial(&self, address: &str) -> Channel;
 
     /// Like [`dial`](Self::dial), but the channel has a dedicated connection. A dialer that caches

@@ -2,7 +2,7 @@
 //!
 //! Commands and replies are opaque bytes, interpreted by the [`Machine`] that the caller provides.
 //! All shards of a node share one committer (group commit), one memory budget for recent entries,
-//! and one stream in each direction to every peer. No openraft type is visible outside this crate.
+//! and one link to every peer. No openraft type is visible outside this crate.
 
 mod clocks;
 mod codec;
@@ -21,6 +21,7 @@ mod host;
 pub mod inspect;
 mod lease;
 mod link;
+mod load;
 mod log;
 mod machine;
 mod maintenance;

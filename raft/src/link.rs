@@ -1,14 +1,18 @@
-//! The Raft transport: one gRPC stream in each direction between two nodes carries the messages of
-//! all shards. Queued frames are batched, so the heartbeats of many shards share a message.
+//! The Raft transport. A node's link to a peer has two connections, which all shards share: the
+//! control connection for heartbeats and votes, and the data connection for entries. Each has one
+//! gRPC stream, in which queued frames are batched.
 //!
 //! `client` connects and sends requests; `server` responds. `snapshot` and `ranges` use a separate
-//! connection for each transfer, so that they do not delay heartbeats.
+//! connection for each transfer, so that they do not delay entries.
 
+mod catch_up;
 mod client;
 mod copy_source;
 mod foreign;
+mod fragments;
 mod in_flight;
 mod network;
+mod outbox;
 mod pacing;
 mod peers;
 mod quorum_probe;
@@ -97,7 +101,6 @@ fn response_to(request: &Frame, kind: FrameKind, body: Bytes) -> Frame {
         session: request.session,
         sequence: request.sequence,
         body,
-        payloads: Vec::new(),
-        clock: None,
+        ..Frame::default()
     }
 }

@@ -36,6 +36,8 @@ pub struct Metrics {
     pub(crate) erasure_lag: Gauge<u64, AtomicU64>,
     pub(crate) erasure_deadline: Gauge<u64, AtomicU64>,
     pub(crate) clock_offset: Gauge<f64, AtomicU64>,
+    pub(crate) scheduling_delay: Gauge<f64, AtomicU64>,
+    pub(crate) send_delay: Gauge<f64, AtomicU64>,
     pub(crate) elections_won: Counter,
     pub(crate) leader_changes: Counter,
     pub(crate) replicate_seconds: Histogram,
@@ -69,6 +71,8 @@ impl Default for Metrics {
             erasure_lag: Gauge::default(),
             erasure_deadline: Gauge::default(),
             clock_offset: Gauge::default(),
+            scheduling_delay: Gauge::default(),
+            send_delay: Gauge::default(),
             elections_won: Counter::default(),
             leader_changes: Counter::default(),
             replicate_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 16)),
@@ -129,6 +133,10 @@ impl Metrics {
         raft.register("erasure_deadline_seconds", help, self.erasure_deadline.clone());
         let help = "Seconds that this node's clock is ahead of the cluster time";
         raft.register("clock_offset_seconds", help, self.clock_offset.clone());
+        let help = "Recent maximum of how late this node's timers ran; high if CPU time is short";
+        raft.register("scheduling_delay_seconds", help, self.scheduling_delay.clone());
+        let help = "Recent maximum of how long entries waited for the link to a peer";
+        raft.register("send_delay_seconds", help, self.send_delay.clone());
         let help = "Elections won by replicas on this node, including leadership transfers";
         raft.register("elections_won", help, self.elections_won.clone());
         let help = "Leader changes observed by replicas on this node";

@@ -55,10 +55,17 @@ pub enum Mutant {
     /// A leader without a quorum never pauses its heartbeats, so the followers that it reaches
     /// never vote for another candidate.
     NoQuorumProbe,
+    /// Entries share the connection of heartbeats, and followers have no patience with a late leader.
+    HeartbeatsBehindEntries,
+    /// A leader keeps sending heartbeats although its data connections deliver nothing.
+    LeadWithoutReplication,
     /// A failed read of stored data is not treated as corruption. Implemented only by the simulated
     /// disk.
     #[cfg(feature = "mutants")]
     IgnoreReadErrors,
+    /// A read that misses the cache blocks the runtime. Implemented only by the simulated disk.
+    #[cfg(feature = "mutants")]
+    ReadOnRuntime,
 }
 
 #[cfg(feature = "mutants")]

@@ -166,6 +166,8 @@ impl RaftNode {
         let supervisor = Supervisor::new(start.fatal.clone(), Arc::clone(&admission));
         let links = Links::new(node, dialer, Arc::clone(&clocks), supervisor.clone(), &options);
         let lost = links.watch_lost();
+        let load = Arc::clone(&links.load);
+        supervisor.spawn(crate::load::run(Arc::downgrade(&load), start.metrics.clone()));
         let inner = NodeInner {
             node,
             links,
@@ -176,6 +178,7 @@ impl RaftNode {
             source: Arc::new(CopySource::new(
                 staging.clone(),
                 damage.clone(),
+                load,
                 &options,
                 &start.metrics,
             )),

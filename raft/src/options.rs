@@ -16,7 +16,7 @@ pub struct Options {
     /// Heartbeat, election and other peer timeouts, and HTTP/2 windows, are raised to fit it. A
     /// failover then takes up to 17 round trips. Range 0 to 800; the default, 0, raises nothing.
     pub round_trip_ms_max: u64,
-    /// Interval and timeout of a leader's heartbeats. Raised to at least a third of
+    /// Interval of a leader's heartbeats. Raised to at least a third of
     /// `election_timeout_ms_min`.
     pub heartbeat_ms: u64,
     /// Time that a heartbeat is delayed to batch it with those of other shards to the same node;
@@ -38,6 +38,10 @@ pub struct Options {
     /// leader, followers vote for no other candidate. Followers that have lost their connection to
     /// the leader start an election as soon as the lease expires.
     pub election_timeout_ms_max: u64,
+    /// Time for which followers wait for a leader that is connected but silent; up to 2.5 times as
+    /// long while nodes are overloaded. It delays the failover from a frozen or partitioned node,
+    /// but not from a crashed process. At most 10,000. 0: only the election timeout applies.
+    pub leader_patience_ms: u64,
     /// Payloads smaller than this are stored inline in the log and state rows; larger ones are
     /// stored once, in segment files.
     pub inline_bytes_max: usize,
@@ -59,9 +63,10 @@ pub struct Options {
     /// Maximum in-flight AppendEntries requests per shard and follower. Their total size is limited
     /// to this many times `append_bytes_max`.
     pub append_window: usize,
-    /// Time without a response after which a follower is considered unreachable.
+    /// Time without progress after which a follower is considered unreachable. Waiting for a busy
+    /// link does not count.
     pub append_timeout_ms: u64,
-    /// Maximum number of Raft messages queued for the connection to one peer.
+    /// Maximum number of Raft control messages, or of responses, queued for one peer.
     pub link_frames_max: usize,
     /// Maximum size of a message between nodes.
     pub link_message_bytes_max: usize,
@@ -124,6 +129,7 @@ impl Default for Options {
             replication_gather_ms: 4,
             election_timeout_ms_min: 300,
             election_timeout_ms_max: 340,
+            leader_patience_ms: 2_000,
             inline_bytes_max: 4 << 10,
             entry_bytes_max: 1 << 20,
             entry_commands_max: 4096,
@@ -191,6 +197,8 @@ impl Options {
             "must be at most 1,000, because followers keep entries in memory until they learn of \
              the commit",
         )?;
+        let patience_ms = self.leader_patience_ms;
+        rule(patience_ms <= 10_000, "leader_patience_ms", patience_ms, "must be at most 10,000")?;
         let gather_ms = self.replication_gather_ms;
         rule(gather_ms <= 100, "replication_gather_ms", gather_ms, "must be at most 100")?;
         rule(

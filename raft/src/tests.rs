@@ -1,6 +1,8 @@
 //! Test fixtures: nodes with in-memory storage and real connections.
 
 pub(crate) mod cluster;
+mod overload;
+pub(crate) mod pipes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

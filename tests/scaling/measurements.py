@@ -140,7 +140,7 @@ def check_throughput(directory: Path, options: Namespace) -> None:
 
     def measure(cluster: LimitedCluster, load: KafkaLoad) -> float:
         nodes = len(cluster.running)
-        # Each link has at most 0.2 s of records waiting, which causes no elections.
+        # Each link has 0.2 s of records waiting, which keeps it busy.
         load.in_flight_max = max(1, round(0.2 * mbit * 1e6 / 8 / size * nodes / 3))
         with cluster.limited(mbit), running([load]):
             time.sleep(options.seconds / 3)

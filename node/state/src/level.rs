@@ -195,8 +195,14 @@ impl FeatureLevel {
     pub const DECODING_FILTERS: Self = Self(9);
     /// The feature level at which a policy keeps the overrides in an AMQP stream's declaration.
     pub const STREAM_OVERRIDES: Self = Self(9);
+    /// The feature level from which `apply` checks the order of a connection's writes.
+    pub const CHECKED_ORDER: Self = Self(10);
+    /// The feature level from which a partition's move continues after a leader change.
+    pub const RESUMABLE_MOVES: Self = Self(10);
+    /// The feature level from which the catalog stores since when a replica has been unhealthy.
+    pub const STORED_OUTAGES: Self = Self(10);
     /// The newest level that this release supports.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(10);
 }
 
 impl fmt::Display for FeatureLevel {

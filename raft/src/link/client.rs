@@ -1,29 +1,25 @@
-//! Outgoing Raft connections: keeps one stream open to each peer, and matches responses to
-//! requests.
+//! Outgoing Raft links, one to each peer: sends requests, and matches responses to them.
+
+mod connect;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
-use kontiki_proto::node::raft_client::RaftClient;
-use kontiki_proto::node::{Frame, FrameKind, Frames, Hello};
-use kontiki_storage::id::{NodeId, ReplicaId};
+use kontiki_proto::node::{Frame, FrameKind};
+use kontiki_storage::id::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
-use tonic::Streaming;
 
-use crate::clocks::{self, Clocks};
-use crate::host::{Dialer, LOOKUP_TIMEOUT};
+use super::outbox::{Outbox, Priority, RECEIPT_SESSION};
+use crate::clocks::Clocks;
+use crate::host::Dialer;
 use crate::lease;
+use crate::load::Load;
 use crate::mutant::{self, Mutant};
 use crate::supervisor::Supervisor;
 
-/// The initial reconnect backoff.
-const RETRY_MIN: Duration = Duration::from_millis(50);
-/// The maximum delay between reconnect attempts. A new node waits longer than this before it
-/// bootstraps a cluster, so that existing peers can reach it first.
-const RETRY_MAX: Duration = Duration::from_millis(500);
 /// Older releases do not report how long they refuse to vote after responding to a leader, so this
 /// value is assumed. It limits the leader lease: too high a value would allow stale reads.
 const LEGACY_PROMISE_MS: u32 = 300;
@@ -32,6 +28,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of recent round-trip measurements to keep. Their minimum is used, which ignores temporary
 /// delays.
 const ROUND_TRIP_SAMPLES: usize = 4;
+
+/// The error text of a request that got no response because the link is down.
+pub(super) const DISCONNECTED_ERROR: &str = "not connected";
 
 /// A peer is currently unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,10 +48,14 @@ pub(crate) struct Links {
     cluster: RwLock<String>,
     dialer: Arc<dyn Dialer>,
     clocks: Arc<Clocks>,
+    pub(crate) load: Arc<Load>,
     frames_max: usize,
     message_bytes_max: usize,
     heartbeat_linger: Duration,
     connect_timeout: Duration,
+    append_timeout: Duration,
+    /// The time in which followers replace a leader whose link is down, even after split votes.
+    election_time: Duration,
     /// The time for which this node refuses to vote after responding to a leader; see
     /// [`crate::lease`].
     promise_ms: u32,
@@ -84,8 +87,10 @@ pub(crate) struct Link {
     heartbeat_linger: Duration,
 }
 
+/// The state of a link while both of its connections are open.
 struct Connection {
-    frames: mpsc::Sender<Frame>,
+    control: mpsc::Sender<Frame>,
+    outbox: Arc<Outbox>,
     calls: BTreeMap<u64, oneshot::Sender<Frame>>,
     streams: BTreeMap<u64, mpsc::Sender<Frame>>,
     round_trips: VecDeque<Duration>,
@@ -95,7 +100,7 @@ struct Connection {
 pub(crate) struct AppendSession {
     link: Arc<Link>,
     pub(crate) id: u64,
-    frames: mpsc::Sender<Frame>,
+    outbox: Arc<Outbox>,
     pub(crate) responses: mpsc::Receiver<Frame>,
     close: Frame,
 }
@@ -115,10 +120,13 @@ impl Links {
             cluster: RwLock::default(),
             dialer,
             clocks,
+            load: Load::new(options),
             frames_max: options.link_frames_max,
             message_bytes_max: options.link_message_bytes_max,
             heartbeat_linger: Duration::from_millis(options.heartbeat_linger_ms()),
             connect_timeout: CONNECT_TIMEOUT.max(Duration::from_millis(options.round_trips_ms(10))),
+            append_timeout: Duration::from_millis(options.append_timeout_ms),
+            election_time: Duration::from_millis(options.election_timeout_ms_max) * 6,
             promise_ms: u32::try_from(options.promise_ms()).unwrap_or(u32::MAX),
             shortest_promise_ms: AtomicU64::new(options.promise_ms()),
             links: RwLock::default(),
@@ -173,6 +181,12 @@ impl Links {
         Duration::from_millis(longest.unwrap_or_default().into())
     }
 
+    /// Whether heartbeats may wait for those of other shards. Late ones need that time to renew the
+    /// leader lease.
+    pub(super) fn may_batch_heartbeats(&self) -> bool {
+        self.load.control_delay() < self.heartbeat_linger
+    }
+
     pub(crate) fn dialer(&self) -> &Arc<dyn Dialer> {
         &self.dialer
     }
@@ -222,7 +236,7 @@ impl Links {
                         advertised: Mutex::default(),
                         connection: Mutex::new(None),
                         lost_at: Mutex::default(),
-                        sessions: AtomicU64::new(1),
+                        sessions: AtomicU64::new(RECEIPT_SESSION + 1),
                         promise_ms: AtomicU32::new(u32::MAX),
                         frames_max: self.frames_max,
                         message_bytes_max: self.message_bytes_max,
@@ -230,147 +244,12 @@ impl Links {
                         heartbeat_linger: self.heartbeat_linger,
                     });
                     links.insert(*node, link.clone());
-                    self.supervisor.spawn(maintain_link(
+                    self.supervisor.spawn(connect::maintain(
                         self.clone(),
                         Arc::downgrade(&link),
                         link.address.subscribe(),
                     ));
                 }
-            }
-        }
-    }
-}
-
-/// Keeps the connection to a peer open, reconnecting as needed, until the peer is removed.
-async fn maintain_link(
-    links: Arc<Links>,
-    link: std::sync::Weak<Link>,
-    mut address: watch::Receiver<String>,
-) {
-    let mut wait = RETRY_MIN;
-    loop {
-        let target = address.borrow_and_update().clone();
-        if target.is_empty() {
-            return;
-        }
-        {
-            let Some(link) = link.upgrade() else { return };
-            let cluster = links.cluster();
-            if !cluster.is_empty() {
-                match connect(&links, &link, &target, cluster).await {
-                    Ok((responses, has_clock)) => {
-                        wait = RETRY_MIN;
-                        let received = receive(&link, responses, &mut address);
-                        let reason = tokio::select! {
-                            biased;
-                            reason = received => reason,
-                            () = poll_clock(&links, &link), if has_clock => String::new(),
-                        };
-                        tracing::info!(peer = %link.node, %reason, "peer connection lost");
-                        *link.lost_at() = Some(Instant::now());
-                        link.disconnect();
-                        links.lost.send_replace(Some(link.node));
-                    }
-                    Err(reason) => {
-                        tracing::debug!(peer = %link.node, %target, %reason, "connect failed");
-                        // Drop the cached gRPC channel, which would stay connected to the node that
-                        // just rejected the handshake.
-                        links.redial(&target);
-                    }
-                }
-                link.disconnect();
-            }
-        }
-        tokio::time::sleep(wait).await;
-        wait = (wait * 2).min(RETRY_MAX);
-    }
-}
-
-/// Connects to a peer. Returns its response stream, and whether it can be asked for its clock's
-/// time.
-async fn connect(
-    links: &Links,
-    link: &Arc<Link>,
-    address: &str,
-    cluster_id: String,
-) -> Result<(Streaming<Frames>, bool), String> {
-    let (sender, frames) = mpsc::channel(link.frames_max);
-    let sent_at = Instant::now();
-    let hello = Hello {
-        version: super::VERSION,
-        cluster_id,
-        from_node: links.own.0,
-        to_node: link.node.0,
-        promise_ms: links.promise_ms,
-        clock: None,
-        peer_address: links.own_address.read().expect("nothing panics under this lock").clone(),
-    };
-    let mut client = RaftClient::new(links.dialer.dial(address))
-        .max_decoding_message_size(link.message_bytes_max)
-        .max_encoding_message_size(link.message_bytes_max);
-    let call = client.link(super::outgoing(Some(hello), frames));
-    let response = tokio::time::timeout(LOOKUP_TIMEOUT + links.connect_timeout, call)
-        .await
-        .map_err(|_| "connection timed out".to_owned())?
-        .map_err(|status| status.message().to_owned())?;
-    let mut responses = response.into_inner();
-    // Wait for the peer's handshake, which confirms that this address belongs to the expected node.
-    let handshake = tokio::time::timeout(links.connect_timeout, responses.message())
-        .await
-        .map_err(|_| "handshake timed out".to_owned())?
-        .map_err(|status| status.message().to_owned())?;
-    let peer_hello = handshake.and_then(|frames| frames.hello).ok_or("peer sent no handshake")?;
-    links.set_peer_promise(link, peer_hello.promise_ms);
-    // Record the peer's clock reading before votes can use this connection. A newly elected leader
-    // then knows the clocks of a quorum.
-    if let Some(clock) = peer_hello.clock {
-        links.clocks.record_reading(link.node, sent_at, clock);
-    }
-    let connection = Connection {
-        frames: sender,
-        calls: BTreeMap::new(),
-        streams: BTreeMap::new(),
-        round_trips: VecDeque::new(),
-    };
-    *link.lock() = Some(connection);
-    tracing::info!(peer = %link.node, address, "peer connection established");
-    Ok((responses, peer_hello.clock.is_some()))
-}
-
-/// Polls a peer's clock forever. The caller drops the future when the link is lost.
-async fn poll_clock(links: &Links, link: &Link) {
-    loop {
-        tokio::time::sleep(clocks::POLL_INTERVAL).await;
-        let frame = Frame {
-            kind: FrameKind::Clock as i32,
-            from: ReplicaId::new(links.own, 0).0,
-            ..Frame::default()
-        };
-        let sent_at = Instant::now();
-        if let Ok(Frame { clock: Some(clock), .. }) = link.call(frame).await {
-            link.record_round_trip(sent_at.elapsed());
-            links.clocks.record_reading(link.node, sent_at, clock);
-        }
-    }
-}
-
-async fn receive(
-    link: &Arc<Link>,
-    mut responses: Streaming<Frames>,
-    address: &mut watch::Receiver<String>,
-) -> String {
-    loop {
-        tokio::select! {
-            biased;
-            message = responses.message() => match message {
-                Ok(Some(frames)) => link.deliver(frames.frames),
-                Ok(None) => return "closed by the peer".to_owned(),
-                Err(status) => return status.message().to_owned(),
-            },
-            changed = address.changed() => {
-                let moved = changed.is_ok() && !address.borrow().is_empty();
-                let reason = if moved { "peer address changed" } else { "peer removed" };
-                return reason.to_owned();
             }
         }
     }
@@ -404,6 +283,11 @@ impl Link {
         samples.iter().min().copied().filter(|_| samples.len() == ROUND_TRIP_SAMPLES)
     }
 
+    /// Returns how long entries have recently waited for this link; `None` while it is down.
+    pub(super) fn send_delay(&self) -> Option<Duration> {
+        Some(self.lock().as_ref()?.outbox.wait())
+    }
+
     fn record_round_trip(&self, time: Duration) {
         if let Some(connection) = self.lock().as_mut() {
             connection.round_trips.truncate(ROUND_TRIP_SAMPLES - 1);
@@ -413,14 +297,18 @@ impl Link {
 
     fn disconnect(&self) {
         // Dropping the connection's state fails all requests and streams that are waiting on it.
-        drop(self.lock().take());
+        if let Some(connection) = self.lock().take() {
+            connection.outbox.close();
+        }
     }
 
     fn deliver(&self, frames: Vec<Frame>) {
         let mut guard = self.lock();
         let Some(connection) = guard.as_mut() else { return };
         for frame in frames {
-            if let Some(stream) = connection.streams.get(&frame.session) {
+            if frame.session == RECEIPT_SESSION {
+                connection.outbox.on_receipt();
+            } else if let Some(stream) = connection.streams.get(&frame.session) {
                 // The channel is never full: its capacity exceeds the number of requests that may
                 // be in flight.
                 let _ = stream.try_send(frame);
@@ -439,7 +327,12 @@ impl Link {
     pub(crate) async fn call(&self, frame: Frame) -> Result<Frame, Unreachable> {
         let (frame, frames, receiver) = self.register_call(frame)?;
         let call_guard = CallGuard { link: self, session: frame.session };
-        frames.send(frame).await.map_err(|_| self.unreachable("connection lost"))?;
+        if frame.kind != FrameKind::TransferLeader as i32 {
+            frames.send(frame).await.map_err(|_| self.unreachable(DISCONNECTED_ERROR))?;
+        } else if let Some(connection) = self.lock().as_ref() {
+            // The successor needs the entries that are queued for it, and waits only briefly.
+            connection.outbox.push(frame, Priority::Client);
+        }
         self.await_response(receiver, call_guard).await
     }
 
@@ -449,9 +342,6 @@ impl Link {
         self: &Arc<Self>,
         frame: Frame,
     ) -> Result<Frame, Unreachable> {
-        if self.heartbeat_linger.is_zero() {
-            return self.call(frame).await;
-        }
         let (frame, frames, receiver) = self.register_call(frame)?;
         let call_guard = CallGuard { link: self, session: frame.session };
         let first = {
@@ -483,9 +373,9 @@ impl Link {
         frame.session = self.sessions.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = oneshot::channel();
         let mut guard = self.lock();
-        let connection = guard.as_mut().ok_or_else(|| self.unreachable("not connected"))?;
+        let connection = guard.as_mut().ok_or_else(|| self.unreachable(DISCONNECTED_ERROR))?;
         connection.calls.insert(frame.session, sender);
-        Ok((frame, connection.frames.clone(), receiver))
+        Ok((frame, connection.control.clone(), receiver))
     }
 
     async fn await_response(
@@ -493,7 +383,7 @@ impl Link {
         receiver: oneshot::Receiver<Frame>,
         call_guard: CallGuard<'_>,
     ) -> Result<Frame, Unreachable> {
-        let response = receiver.await.map_err(|_| self.unreachable("connection lost"))?;
+        let response = receiver.await.map_err(|_| self.unreachable(DISCONNECTED_ERROR))?;
         drop(call_guard);
         if response.kind == FrameKind::Error as i32 {
             return Err(self.unreachable(&String::from_utf8_lossy(&response.body)));
@@ -512,7 +402,7 @@ impl Link {
         let id = self.sessions.fetch_add(1, Ordering::Relaxed);
         let (sender, responses) = mpsc::channel(window + 1);
         let mut guard = self.lock();
-        let connection = guard.as_mut().ok_or_else(|| self.unreachable("not connected"))?;
+        let connection = guard.as_mut().ok_or_else(|| self.unreachable(DISCONNECTED_ERROR))?;
         connection.streams.insert(id, sender);
         let close = Frame {
             kind: FrameKind::Close as i32,
@@ -522,15 +412,24 @@ impl Link {
             session: id,
             ..Frame::default()
         };
-        let frames = connection.frames.clone();
-        Ok(AppendSession { link: self.clone(), id, frames, responses, close })
+        let outbox = Arc::clone(&connection.outbox);
+        Ok(AppendSession { link: self.clone(), id, outbox, responses, close })
     }
 }
 
 impl AppendSession {
-    pub(crate) async fn send(&self, frame: Frame) -> Result<(), Unreachable> {
-        let sent = self.frames.send(frame).await;
-        sent.map_err(|_| self.link.unreachable("connection lost"))
+    pub(super) fn send(&self, frame: Frame, priority: Priority) -> Result<(), Unreachable> {
+        let is_queued = if mutant::is(Mutant::HeartbeatsBehindEntries) {
+            self.link.lock().as_ref().is_some_and(|it| it.control.try_send(frame).is_ok())
+        } else {
+            self.outbox.push(frame, priority)
+        };
+        if is_queued { Ok(()) } else { Err(self.error(DISCONNECTED_ERROR)) }
+    }
+
+    /// See [`Outbox::drained_at`].
+    pub(super) fn drained_at(&self) -> Option<Instant> {
+        self.outbox.drained_at(self.close.shard)
     }
 
     pub(crate) fn error(&self, reason: &str) -> Unreachable {
@@ -543,9 +442,7 @@ impl Drop for AppendSession {
         if let Some(connection) = self.link.lock().as_mut() {
             connection.streams.remove(&self.id);
         }
-        // If the send buffer is full, the close frame is dropped; the peer then closes this stream
-        // when the connection ends.
-        let _ = self.frames.try_send(std::mem::take(&mut self.close));
+        self.outbox.push(std::mem::take(&mut self.close), Priority::Client);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The storage and the rate limit that all snapshots and range copies of a sending node share.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
 use crate::damage::DamageMonitor;
+use crate::load::Load;
 use crate::log::transfers::Transfer;
 use crate::metrics::Metrics;
 use crate::options::Options;
@@ -26,6 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 pub(crate) struct CopySource {
     pub(crate) staging: Staging,
     pub(crate) damage: Arc<DamageMonitor>,
+    load: Arc<Load>,
     part_bytes: usize,
     /// The configured rate limit; 0 if there is none.
     configured_rate: u64,
@@ -43,12 +46,14 @@ impl CopySource {
     pub(crate) fn new(
         staging: Staging,
         damage: Arc<DamageMonitor>,
+        load: Arc<Load>,
         options: &Options,
         metrics: &Metrics,
     ) -> Self {
         Self {
             staging,
             damage,
+            load,
             part_bytes: options.snapshot_part_bytes,
             configured_rate: options.copy_bytes_per_second,
             bytes_per_second: AtomicU64::new(options.copy_bytes_per_second),
@@ -97,19 +102,30 @@ impl CopySource {
         RowReader::new(live, self.staging.payloads.clone(), self.part_bytes)
     }
 
-    /// Waits until the rate limit allows a part of `bytes`, and counts it as sent.
+    /// Returns the rate limit in effect; 0 if there is none.
+    pub(super) fn rate(&self) -> u64 {
+        self.bytes_per_second.load(Ordering::Relaxed)
+    }
+
+    /// Reserves the period in which the rate limit allows `bytes`; `None` if there is no limit.
+    pub(super) fn reserve(&self, bytes: u64) -> Option<Range<Instant>> {
+        let rate = Some(self.rate()).filter(|rate| *rate > 0)?;
+        let mut next = self.next_part_at.lock().expect("nothing panics under this lock");
+        let start = (*next).max(Instant::now());
+        *next = start + Duration::from_secs_f64(bytes as f64 / rate as f64);
+        Some(start..*next)
+    }
+
+    /// Waits until clients and the rate limit allow a part of `bytes`, and counts it as sent.
     pub(crate) async fn admit(&self, transfer: &Transfer, bytes: u64) {
-        let rate = self.bytes_per_second.load(Ordering::Relaxed);
-        let is_limited =
-            || self.bytes_per_second.load(Ordering::Relaxed) == rate && !transfer.is_urgent();
-        if rate > 0 && is_limited() {
-            let duration = Duration::from_secs_f64(bytes as f64 / rate as f64);
-            let due = {
-                let mut next = self.next_part_at.lock().expect("nothing panics under this lock");
-                let due = (*next).max(Instant::now());
-                *next = due + duration;
-                due
-            };
+        if !transfer.is_urgent() {
+            self.load.yield_to_clients(bytes).await;
+        }
+        let rate = self.rate();
+        let is_limited = || self.rate() == rate && !transfer.is_urgent();
+        if is_limited()
+            && let Some(Range { start: due, .. }) = self.reserve(bytes)
+        {
             while Instant::now() < due && is_limited() {
                 transfer.advance(0);
                 tokio::time::sleep_until(due.min(Instant::now() + URGENCY_CHECK_INTERVAL)).await;

@@ -1,8 +1,9 @@
 //! Implements openraft's network traits: one [`Network`] per shard and follower, multiplexed over
 //! the shared peer links.
 
+mod pipeline;
+
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,26 +20,25 @@ use openraft::raft::{
     AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderResponse,
 };
 use prometheus_client::metrics::counter::Counter;
-use tokio::sync::watch;
-use tokio::time::{Instant, Sleep};
+use tokio::time::{Instant, MissedTickBehavior};
 
-use super::client::{AppendSession, Link, Links};
-use super::in_flight::InFlightAppends;
-use super::pacing::{Pacing, Sent};
+use super::client::{DISCONNECTED_ERROR, Link, Links};
 use super::ranges::INCOMPLETE_ERROR;
 use super::{CopySource, QuorumProbe, snapshot};
 use crate::codec;
 use crate::election::VOTE_TIMEOUT_FACTOR;
 use crate::log::ShardLog;
 use crate::mutant::{self, Mutant};
-use crate::mutant_learners;
 use crate::reversion::{FollowerAck, Followers};
 use crate::shard::Progress;
 use crate::snapshot::Snapshot;
 use crate::snapshot::SnapshotData;
+use crate::syncs::STALLED_ERROR;
 use crate::types::{
     AppendRequest, AppendResult, LogId, TransferRequest, Types, Vote, VoteRequest, VoteResponse,
 };
+
+const TIMEOUT_ERROR: &str = "request timed out";
 
 type RpcError = RPCError<Types>;
 type ResponseStream<'s> = BoxStream<'s, Result<AppendResult, RpcError>>;
@@ -74,8 +74,8 @@ pub(crate) struct Network {
     factory: NetworkFactory,
     target: ReplicaId,
     acknowledged: Arc<FollowerAck>,
-    /// Whether this RPC client is used for heartbeats. They are sent as separate calls, so that
-    /// they do not wait behind log entries.
+    /// Whether this RPC client is used for heartbeats. They are separate calls on the control
+    /// connection.
     heartbeat: bool,
     /// When this RPC client was created. For heartbeats, that is when this replica began to lead
     /// the follower.
@@ -102,6 +102,16 @@ fn decode_error(error: &codec::DecodeError) -> RpcError {
     RPCError::Unreachable(Unreachable::new(error))
 }
 
+/// Whether a leader's response to a pre-vote, or the lack of one, may only mean that it is late.
+fn may_still_lead(response: &Result<Frame, RpcError>) -> bool {
+    match response.as_ref().map_err(ToString::to_string) {
+        Ok(frame) => frame.keeps_leading,
+        Err(error) => {
+            [TIMEOUT_ERROR, DISCONNECTED_ERROR, STALLED_ERROR].iter().any(|it| error.contains(it))
+        }
+    }
+}
+
 impl Network {
     fn link(&self) -> Result<Arc<Link>, RpcError> {
         let node = self.target.node();
@@ -117,11 +127,9 @@ impl Network {
             shard: self.factory.shard.0,
             from: self.factory.own.0,
             to: self.target.0,
-            session: 0,
-            sequence: 0,
             body,
             payloads,
-            clock: None,
+            ..Frame::default()
         }
     }
 
@@ -136,24 +144,59 @@ impl Network {
             }));
         }
         let call = async {
-            if self.heartbeat { link.send_heartbeat(frame).await } else { link.call(frame).await }
+            if self.heartbeat && self.factory.links.may_batch_heartbeats() {
+                link.send_heartbeat(frame).await
+            } else {
+                link.call(frame).await
+            }
         };
         match tokio::time::timeout(timeout, call).await {
             Ok(response) => response.map_err(|error| rpc_error(&error)),
             Err(_) => {
                 let node = self.target.node();
-                let reason = "request timed out".to_owned();
+                let reason = TIMEOUT_ERROR.to_owned();
                 Err(rpc_error(&super::client::Unreachable { node, reason }))
             }
         }
     }
 
-    /// Sends a heartbeat: a single AppendEntries request without entries.
-    async fn append_once(
+    /// Sends a heartbeat, and repeats it each `interval` while the response is late. Only the first
+    /// one's response counts. openraft dates it to before that request, so it lengthens no lease.
+    async fn send_heartbeat(
         &self,
         request: AppendRequest,
+        interval: Duration,
+    ) -> Result<AppendResult, RpcError> {
+        if !mutant::is(Mutant::ShortHeartbeatTimeout) {
+            crate::supervisor::disable_timeout();
+        }
+        let (progress, term) = (&self.factory.progress, request.vote.leader_id.term);
+        let repeat = async {
+            let mut ticks = tokio::time::interval_at(Instant::now() + interval, interval);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                ticks.tick().await;
+                if progress.role.borrow().leads && !progress.is_lease_revoked(term) {
+                    let _ = self.append_once(request.clone(), interval).await;
+                }
+            }
+        };
+        let timeout = interval.max(self.factory.links.load.patience() / 2);
+        tokio::select! {
+            biased;
+            result = self.append_once(request.clone(), timeout) => result,
+            never = repeat => never,
+        }
+    }
+
+    /// Sends a single AppendEntries request without entries.
+    async fn append_once(
+        &self,
+        mut request: AppendRequest,
         timeout: Duration,
     ) -> Result<AppendResult, RpcError> {
+        // A heartbeat overtakes entries, so it may commit only what the follower is known to have.
+        request.leader_commit = request.leader_commit.min(request.prev_log_id);
         let (body, payloads) = codec::encode_append(&request);
         let frame = self.frame(FrameKind::Append, body, payloads);
         let response = self.call(frame, timeout).await?;
@@ -219,206 +262,6 @@ impl Network {
         }
         Ok(result)
     }
-
-    /// Sends AppendEntries requests with several in flight at once, and yields the responses in
-    /// order.
-    fn pipeline<'s, S>(&'s self, session: AppendSession, input: S) -> ResponseStream<'s>
-    where
-        S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
-    {
-        let state = Pipeline {
-            network: self,
-            session,
-            input: input.fuse(),
-            appended: self.factory.log.appended(),
-            in_flight: InFlightAppends::default(),
-            timer: Box::pin(tokio::time::sleep(self.factory.timeout)),
-            sequence: 0,
-            pacing: Pacing::new(
-                self.factory.replication_linger,
-                self.factory.commit_linger,
-                Instant::now(),
-            ),
-            sent_index: 0,
-            last: None,
-            vote: None,
-        };
-        Box::pin(stream::unfold(Some(state), |state| async move {
-            let mut state = state?;
-            let mut result = state.next().await?;
-            if let (Ok(response), Some(vote)) = (&result, state.vote) {
-                let (network, response) = (state.network, response.clone());
-                result = network.check_reversion(vote, response).await;
-            }
-            match result {
-                Ok(result) => {
-                    let next = if result.is_ok() { Some(state) } else { None };
-                    Some((Ok(result), next))
-                }
-                Err(error) => {
-                    let (Network { factory, target, .. }, vote) = (state.network, state.vote);
-                    snapshot::on_rejection(factory, *target, vote, error.to_string()).await;
-                    crate::syncs::back_off_if_stalled(error.to_string()).await;
-                    Some((Err(error), None))
-                }
-            }
-        }))
-    }
-}
-
-/// The ordered AppendEntries requests of one replication stream to a follower.
-///
-/// openraft creates an empty request whenever the commit index changes, which would double the
-/// number of messages. To avoid that, a request is taken from openraft only if there are entries to
-/// send or the stream has been idle for a while. [`Pacing`] can delay it further.
-struct Pipeline<'s, S> {
-    network: &'s Network,
-    session: AppendSession,
-    input: futures_util::stream::Fuse<S>,
-    /// The index of the last entry in the leader's log.
-    appended: watch::Receiver<u64>,
-    in_flight: InFlightAppends,
-    timer: Pin<Box<Sleep>>,
-    sequence: u64,
-    pacing: Pacing,
-    /// The highest log index that this stream has sent to the follower, or named as `prev_log_id`.
-    sent_index: u64,
-    /// The last entry that was sent.
-    last: Option<LogId>,
-    /// The leader's term and id (openraft's `Vote`); `None` until the first request is sent.
-    vote: Option<Vote>,
-}
-
-impl<S> Pipeline<'_, S>
-where
-    S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
-{
-    async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
-        let factory = &self.network.factory;
-        if self.sequence > 0 && self.sent_index < factory.log.purge_requested() {
-            let behind = self.session.error("follower lags behind the retained log");
-            return Some(Err(rpc_error(&behind)));
-        }
-        let mut deadline = Instant::now() + factory.timeout;
-        loop {
-            if let Some(response) = self.in_flight.pop_response() {
-                return Some(Ok(response));
-            }
-            let has_in_flight = !self.in_flight.requests.is_empty();
-            if !has_in_flight && self.input.is_done() {
-                return None;
-            }
-            let has_capacity = self.in_flight.requests.len() < factory.window
-                && self.in_flight.bytes < factory.window_bytes;
-            let open = has_capacity && !self.input.is_done();
-            let now = Instant::now();
-            let paused_until = self.pacing.entries_due().filter(|due| now < *due);
-            let linger_until = paused_until.unwrap_or(self.pacing.commit_due());
-            let polls_input =
-                open && paused_until.is_none() && (self.has_entries() || linger_until <= now);
-            let wake_at = if open && !polls_input { linger_until.min(deadline) } else { deadline };
-            // Resetting a timer is costly, so do it only if the timer has fired or must fire
-            // earlier.
-            if self.timer.is_elapsed() || wake_at < self.timer.deadline() {
-                self.timer.as_mut().reset(wake_at);
-            }
-            tokio::select! {
-                biased;
-                response = self.session.responses.recv(), if has_in_flight => {
-                    match self.decode_response(response) {
-                        Ok(response) => {
-                            self.on_response(response);
-                            deadline = Instant::now() + factory.timeout;
-                        }
-                        // Unprocessed responses are lost when the stream ends. That is safe,
-                        // because openraft resends their requests.
-                        Err(error) => return Some(Err(error)),
-                    }
-                }
-                request = self.input.next(), if polls_input => {
-                    if let Some(request) = request
-                        && let Err(error) = self.send(request).await
-                    {
-                        return Some(self.failed(rpc_error(&error)));
-                    }
-                    deadline = Instant::now() + factory.timeout;
-                }
-                // `changed` cannot fail: the Raft log owns the channel's sender and outlives this
-                // stream.
-                _ = self.appended.changed(), if open && !polls_input && paused_until.is_none() => {}
-                () = self.timer.as_mut(), if has_in_flight || open && !polls_input => {
-                    if has_in_flight && deadline <= Instant::now() {
-                        let timed_out = self.session.error("AppendEntries timed out");
-                        return Some(self.failed(rpc_error(&timed_out)));
-                    }
-                }
-            }
-        }
-    }
-
-    /// Whether there may be log entries to send to the follower. For a stream's first two requests
-    /// this is not known yet, so it returns true.
-    fn has_entries(&mut self) -> bool {
-        self.sequence < 2 || *self.appended.borrow_and_update() > self.sent_index
-    }
-
-    fn on_response(&mut self, response: AppendResult) {
-        let matched = response.as_ref().ok().copied().flatten();
-        if self.in_flight.on_response(response)
-            && let (Some(vote), Some(matched)) = (self.vote, matched)
-        {
-            let Network { factory, target, acknowledged, .. } = self.network;
-            acknowledged.record(vote, Some(matched));
-            let voters = factory.progress.voters();
-            let is_spare = factory.followers.has_quorum_without(*target, &voters, vote, matched);
-            self.pacing.set_spare(is_spare && !factory.progress.are_all_needed());
-        }
-    }
-
-    async fn send(&mut self, mut request: AppendRequest) -> Result<(), super::client::Unreachable> {
-        let last = request.entries.last().map(|entry| entry.log_id);
-        self.last = last.or(self.last);
-        self.sent_index = last.or(request.prev_log_id).map_or(0, |id| id.index);
-        let sent = Sent {
-            entries: request.entries.len(),
-            bytes: request.entries.iter().map(crate::types::entry_size).sum(),
-            is_uncommitted: request.leader_commit < last,
-            has_backlog: *self.appended.borrow() > self.sent_index,
-        };
-        let is_due = self.pacing.on_sent(sent, Instant::now());
-        let term = request.vote.leader_id.term;
-        request.leader_commit = self.pacing.announce(request.leader_commit, term, is_due);
-        let (body, payloads) = codec::encode_append(&request);
-        let mut frame = self.network.frame(FrameKind::Append, body, payloads);
-        self.sequence += 1;
-        self.vote = Some(request.vote);
-        frame.session = self.session.id;
-        frame.sequence = self.sequence;
-        self.in_flight.on_sent(sent.bytes);
-        self.network.factory.append_requests.inc();
-        self.session.send(frame).await
-    }
-
-    fn failed(&self, error: RpcError) -> Result<AppendResult, RpcError> {
-        let factory = &self.network.factory;
-        match self.last {
-            Some(last) if mutant_learners::learner_has(factory.own, factory.shard, last.index) => {
-                Ok(Ok(Some(last)))
-            }
-            Some(_) | None => Err(error),
-        }
-    }
-
-    fn decode_response(&self, response: Option<Frame>) -> Result<AppendResult, RpcError> {
-        let Some(response) = response else {
-            return self.failed(rpc_error(&self.session.error("connection lost")));
-        };
-        if response.kind == FrameKind::Error as i32 {
-            let reason = String::from_utf8_lossy(&response.body);
-            return Err(rpc_error(&self.session.error(&reason)));
-        }
-        codec::decode_append_result(response.body).map_err(|error| decode_error(&error))
-    }
 }
 
 impl RaftNetworkV2<Types> for Network {
@@ -452,7 +295,7 @@ impl RaftNetworkV2<Types> for Network {
                     let node = self.target.node();
                     return Err(rpc_error(&super::client::Unreachable { node, reason }));
                 }
-                let result = self.append_once(request, option.hard_ttl()).await;
+                let result = self.send_heartbeat(request, option.hard_ttl()).await;
                 return Ok(stream::once(std::future::ready(result)).boxed() as ResponseStream<'s>);
             }
             let factory = &self.factory;
@@ -492,9 +335,21 @@ impl RaftNetworkV2<Types> for Network {
         self.check_election()?;
         let frame = self.frame(FrameKind::PreVote, codec::encode_vote_request(&rpc), Vec::new());
         let (election, sent_at) = (&self.factory.progress.election, Instant::now());
-        let body = self.call(frame, option.hard_ttl()).await?.body;
+        let late_leader = || election.late_leader(&rpc, self.factory.links.load.patience());
+        let awaited = late_leader();
+        if awaited.is_some_and(|leader| leader != self.target) {
+            return Err(self.withheld("the leader is connected"));
+        }
+        let response = self.call(frame, option.hard_ttl()).await;
+        if awaited.is_some() && !may_still_lead(&response) {
+            election.end_patience(sent_at);
+        }
+        let body = response?.body;
         let response = codec::decode_vote_response(body).map_err(|error| decode_error(&error))?;
         if response.vote_granted {
+            if late_leader().is_some() {
+                return Err(self.withheld("the leader has sent a heartbeat"));
+            }
             if election.has_rival(&rpc, sent_at) {
                 return Err(self.withheld("another replica is starting an election"));
             }

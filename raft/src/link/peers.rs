@@ -47,6 +47,37 @@ impl RaftNode {
         links.iter().filter_map(|link| Some((link.node, link.round_trip()?))).collect()
     }
 
+    /// Returns how late this node's timers have recently run, which shows a lack of CPU time.
+    #[must_use]
+    pub fn scheduling_delay(&self) -> Duration {
+        self.0.links.load.scheduling_delay()
+    }
+
+    /// Returns how long disk syncs have recently taken.
+    #[must_use]
+    pub fn sync_delay(&self) -> Duration {
+        self.0.syncs.delay()
+    }
+
+    /// Returns how long entries have recently waited for the link to each connected peer.
+    #[must_use]
+    pub fn send_delays(&self) -> Vec<(NodeId, Duration)> {
+        let links = self.0.links.all();
+        links.iter().filter_map(|link| Some((link.node, link.send_delay()?))).collect()
+    }
+
+    /// Returns how long a connected node may currently be silent without counting as failed; see
+    /// `raft.leader_patience_ms`.
+    #[must_use]
+    pub fn patience(&self) -> Duration {
+        self.0.links.load.patience()
+    }
+
+    /// Delays `bytes` of a bulk transfer, by a few seconds at most, while entries wait for a link.
+    pub async fn yield_to_clients(&self, bytes: u64) {
+        self.0.links.load.yield_to_clients(bytes).await;
+    }
+
     /// Returns the longest network round-trip time that this node's heartbeat and election timeouts
     /// can tolerate.
     #[must_use]

@@ -38,7 +38,9 @@ pub(crate) struct QuorumProbe {
 
 impl QuorumProbe {
     pub(crate) fn new(options: &crate::Options) -> Self {
-        let lease = Duration::from_millis(options.election_timeout_ms_max);
+        // The pause must also outlast the patience of a follower that cannot ask the leader.
+        let lease_ms = options.election_timeout_ms_max.max(options.leader_patience_ms / 3);
+        let lease = Duration::from_millis(lease_ms);
         Self { lease, quorum_age: OnceLock::new() }
     }
 
@@ -61,7 +63,7 @@ impl QuorumProbe {
         let age = self.quorum_age.get().map_or(Duration::ZERO, |age| age()).min(leading);
         // The pause must outlast the time for which followers refuse to vote after a heartbeat, so
         // use the longest such time.
-        age > self.lease
+        age > self.lease.max(links.load.patience())
             && is_pause(age, self.lease.max(links.longest_promise()))
             && !mutant::is(Mutant::NoQuorumProbe)
     }

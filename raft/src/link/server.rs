@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use openraft::raft::{AppendEntriesResponse, StreamAppendError};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::fragments::Reassembly;
 use super::{VERSION, ranges, response_to};
 use crate::codec;
 use crate::election::VOTE_TIMEOUT_FACTOR;
@@ -185,6 +187,7 @@ impl RaftRpc for RaftService {
             promise_ms: self.node.0.links.promise_ms(),
             clock: Some(self.node.0.clocks.reading()),
             peer_address: String::new(),
+            accepts_fragments: true,
         };
         let (responses, frames) = mpsc::channel(self.node.0.options.link_frames_max);
         let reader = LinkReader {
@@ -193,6 +196,8 @@ impl RaftRpc for RaftService {
             responses,
             sessions: BTreeMap::new(),
             calls: FuturesUnordered::new(),
+            fragments: Reassembly::new(self.node.0.options.link_message_bytes_max),
+            connection: Arc::default(),
         };
         tokio::spawn(reader.run(incoming));
         let outgoing = super::outgoing(Some(own_hello), frames);
@@ -284,6 +289,9 @@ struct LinkReader {
     responses: mpsc::Sender<Frame>,
     sessions: BTreeMap<u64, mpsc::Sender<AppendRequest>>,
     calls: FuturesUnordered<Call>,
+    fragments: Reassembly,
+    /// Followers hold weak references, to see whether their leader is still connected.
+    connection: Arc<()>,
 }
 
 impl LinkReader {
@@ -307,12 +315,18 @@ impl LinkReader {
         }
     }
 
-    fn dispatch(&mut self, frame: Frame) {
+    fn dispatch(&mut self, mut frame: Frame) {
         if ReplicaId(frame.from).node() != self.peer {
             tracing::warn!(peer = %self.peer, "dropping frame with a mismatched sender");
             return;
         }
         let kind = FrameKind::try_from(frame.kind).unwrap_or(FrameKind::Unspecified);
+        if let Err(reason) = self.fragments.accept(&mut frame) {
+            return self.reject(&frame, reason.to_owned());
+        }
+        if kind == FrameKind::Fragment {
+            return;
+        }
         if kind == FrameKind::Close {
             self.sessions.remove(&frame.session);
             return;
@@ -333,7 +347,8 @@ impl LinkReader {
             FrameKind::Append if frame.sequence > 0 => self.append(shard, frame),
             FrameKind::Append => {
                 let node = self.service.node.clone();
-                self.call_shard(frame, |frame| heartbeat(node, shard, frame));
+                let connection = Arc::downgrade(&self.connection);
+                self.call_shard(frame, |frame| heartbeat(node, shard, frame, connection));
             }
             FrameKind::Vote => self.call_shard(frame, |frame| vote(shard, frame, false)),
             FrameKind::PreVote => self.call_shard(frame, |frame| vote(shard, frame, true)),
@@ -346,6 +361,7 @@ impl LinkReader {
             | FrameKind::TransferLeaderReply
             | FrameKind::Clock
             | FrameKind::ClockReply
+            | FrameKind::Fragment
             | FrameKind::Error => self.reject(&frame, "frame is not a request".to_owned()),
         }
     }
@@ -505,12 +521,14 @@ fn error_response(frame: &Frame, reason: &str) -> Frame {
 }
 
 /// Handles a heartbeat: an AppendEntries request that is not part of a replication stream.
-async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame) -> Frame {
+async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame, connection: Weak<()>) -> Frame {
     let payloads = std::mem::take(&mut frame.payloads);
     let request = match codec::decode_append(frame.body.clone(), payloads) {
         Ok(request) => request,
         Err(reason) => return error_response(&frame, &reason.to_string()),
     };
+    let (leader, term) = (ReplicaId(frame.from), request.vote.leader_id.term);
+    shard.0.progress.election.record_contact(leader, term, connection);
     let early = shard.acknowledge_early(&request);
     let result = tokio::select! {
         biased;
@@ -539,7 +557,8 @@ async fn vote(shard: Shard, frame: Frame, pre: bool) -> Frame {
     match shard.vote(request, pre).await {
         Ok(response) => {
             let kind = if pre { FrameKind::PreVoteReply } else { FrameKind::VoteReply };
-            response_to(&frame, kind, codec::encode_vote_response(&response))
+            let response = response_to(&frame, kind, codec::encode_vote_response(&response));
+            Frame { keeps_leading: shard.keeps_leading(), ..response }
         }
         Err(reason) => error_response(&frame, &reason.to_string()),
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kontiki_storage::id::ReplicaId;
+use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::impls::EmptyNode;
@@ -45,7 +46,9 @@ impl Shard {
             let _sync = election.store_vote();
             raft.vote(request).await
         } else if election.may_support() {
-            let response = raft.pre_vote(request.clone()).await?;
+            let mut response = raft.pre_vote(request.clone()).await?;
+            let late_leader = election.late_leader(&request, self.0.links.load.patience());
+            response.vote_granted &= late_leader.is_none() && !self.keeps_leading();
             if response.vote_granted && request.vote.leader_id.voted_for < self.replica().0 {
                 election.record_rival(&request);
             }
@@ -53,6 +56,16 @@ impl Shard {
         } else {
             Ok(VoteResponse::new(Vote::new(0, self.replica().0), None, false))
         }
+    }
+
+    /// Whether this replica leads, and its quorum is at most late. This is no lease.
+    pub(crate) fn keeps_leading(&self) -> bool {
+        let role = self.role();
+        let acked = self.0.raft.metrics().borrow_watched().last_quorum_acked;
+        let silence = acked.map(|at| at.elapsed()).or_else(|| self.term_age());
+        role.leads
+            && !self.0.progress.is_lease_revoked(role.term)
+            && silence.is_some_and(|silence| silence < self.0.links.load.patience())
     }
 
     /// Handles an AppendEntries request. It reaches openraft when the future is first polled.

@@ -1,96 +1,15 @@
 //! Nodes with hanging or slow disks, on in-memory connections and a paused clock.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
-use futures_util::stream;
-use hyper_util::rt::TokioIo;
-use kontiki_storage::id::ShardId;
-use kontiki_storage::memory::{Device, Disk};
-use tokio::io::DuplexStream;
-use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-use tonic::transport::{Channel, Endpoint, Server, Uri};
 
 use super::*;
-use crate::conformance::Stateless;
-use crate::{Dialer, ProposeError, RaftNode, RaftNodeConfig, ReadError, tests};
+use crate::tests::pipes::{TestNode, cluster};
+use crate::{ProposeError, RaftNode, ReadError};
 
-const SHARD: ShardId = ShardId(1);
 /// How long the disk hangs in these tests. Timer ticks could fill openraft's internal channel twice
 /// in that time.
 const HANG: Duration = Duration::from_secs(300);
 const SOON: Duration = Duration::from_secs(10);
-
-const ECHO: Stateless = Stateless(|command| Ok(command.clone()));
-
-/// An in-memory network: for each node address, a channel that hands new connections to that node.
-struct Pipes(BTreeMap<String, mpsc::Sender<DuplexStream>>);
-
-impl Dialer for Pipes {
-    fn dial(&self, address: &str) -> Channel {
-        let listener = self.0[address].clone();
-        let connect = tower::service_fn(move |_: Uri| {
-            let (near, far) = tokio::io::duplex(1 << 20);
-            let sent = listener.try_send(far).map_err(|_| std::io::Error::other("no listener"));
-            std::future::ready(sent.map(|()| TokioIo::new(near)))
-        });
-        Endpoint::from_static("http://pipe").connect_with_connector_lazy(connect)
-    }
-}
-
-struct TestNode {
-    raft: RaftNode,
-    shard: Shard,
-    disk: Disk,
-}
-
-impl TestNode {
-    fn delay_syncs(&self, delay: Duration) {
-        self.disk.faults().set_sync_delay(Device::Rows, delay);
-    }
-
-    fn submit(&self) -> crate::Pending {
-        self.shard.submit(Bytes::from_static(b"x"), Vec::new())
-    }
-
-    /// Writes one command, retrying until it is applied. A leader may reject writes until it has
-    /// its lease.
-    async fn write(&self) -> crate::Applied {
-        loop {
-            match self.submit().await {
-                Ok(applied) => return applied,
-                Err(_) => sleep(Duration::from_millis(50)).await,
-            }
-        }
-    }
-}
-
-/// Starts nodes with one shard, whose leader is the first node.
-async fn cluster(count: u32) -> Vec<TestNode> {
-    let peers: BTreeMap<NodeId, String> = (1..=count).map(|n| (NodeId(n), n.to_string())).collect();
-    let (senders, listeners): (Vec<_>, Vec<_>) = (0..count).map(|_| mpsc::channel(16)).unzip();
-    let pipes = Arc::new(Pipes(peers.values().cloned().zip(senders).collect()));
-    let mut nodes = Vec::new();
-    for (id, mut listener) in peers.keys().copied().zip(listeners) {
-        let disk = Disk::new();
-        let config = tests::config(id, &disk);
-        let config = RaftNodeConfig { dialer: pipes.clone(), machines: Arc::new(ECHO), ..config };
-        let raft = tests::start_with_peers(config, &peers);
-        let incoming = stream::poll_fn(move |context| {
-            listener.poll_recv(context).map(|pipe| pipe.map(Ok::<_, std::io::Error>))
-        });
-        tokio::spawn(Server::builder().add_service(raft.service()).serve_with_incoming(incoming));
-        let shard = raft.create_replica(SHARD, ReplicaId::new(id, 1)).await.unwrap();
-        nodes.push(TestNode { raft, shard, disk });
-    }
-    sleep(Duration::from_secs(2)).await;
-    let voters: Vec<ReplicaId> = nodes.iter().map(|node| node.shard.replica()).collect();
-    nodes[0].raft.initialize(SHARD, &voters).await.unwrap();
-    timeout(SOON, nodes[0].write()).await.expect("the first node leads");
-    sleep(Duration::from_secs(1)).await;
-    nodes
-}
 
 /// Spawns a task that tells each node with a stalled disk which nodes have a working disk, as the
 /// cluster service does.

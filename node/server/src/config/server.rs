@@ -84,8 +84,8 @@ pub struct PeerOptions {
     pub header_bytes_max: u32,
     /// Interval between keepalive pings on an idle connection. At least 100; default 2,000.
     pub keepalive_ms: u64,
-    /// Time to wait for the response to a keepalive ping before closing the connection. At least
-    /// 100; default 3,000.
+    /// Time to wait for the response to a keepalive ping before closing the connection. A ping may
+    /// wait behind data. At least 100; default 15,000.
     pub keepalive_timeout_ms: u64,
 }
 
@@ -100,7 +100,7 @@ impl Default for PeerOptions {
             connection_window_bytes: 16 << 20,
             header_bytes_max: 16 << 10,
             keepalive_ms: 2_000,
-            keepalive_timeout_ms: 3_000,
+            keepalive_timeout_ms: 15_000,
         }
     }
 }
@@ -142,8 +142,8 @@ pub struct DialOptions {
     pub connect_timeout_ms: u64,
     /// Interval between keepalive pings. At least 100; default 2,000.
     pub keepalive_ms: u64,
-    /// Time to wait for the response to a keepalive ping before closing the connection. At least
-    /// 100; default 3,000.
+    /// Time to wait for the response to a keepalive ping before closing the control connection;
+    /// connections that carry data wait longer. At least 100; default 3,000.
     pub keepalive_timeout_ms: u64,
     /// HTTP/2 flow-control window per stream: unread response bytes that a peer may send. 65,535
     /// ..= 2^31 - 1; default 4 MiB.

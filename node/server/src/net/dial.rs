@@ -34,9 +34,16 @@ impl PeerDialer {
         Self { options, guard, channels: Mutex::default() }
     }
 
-    /// Returns a channel that connects on first use.
-    fn connect(&self, address: &str) -> Channel {
-        let endpoint = self.endpoint(address);
+    /// Returns a channel that connects on first use. The kernel closes its connection if sent bytes
+    /// stay unacknowledged for `ack_timeout`.
+    fn connect(
+        &self,
+        address: &str,
+        ping_timeout_ms: u64,
+        ack_timeout: Option<Duration>,
+    ) -> Channel {
+        let endpoint =
+            self.endpoint(address).keep_alive_timeout(Duration::from_millis(ping_timeout_ms));
         let tls = self.guard.tls.as_ref().map(|(tls, _)| Arc::clone(tls));
         let secret = self.guard.secret.clone();
         // In the first phase of a migration to TLS, connect without TLS and without the peer
@@ -49,7 +56,7 @@ impl PeerDialer {
             let (tls, secret) = (tls.clone(), secret.clone());
             // Connect in a separate task, so that a slow DNS lookup can finish even if the request
             // that triggered it is canceled.
-            let task = tokio::spawn(open(uri, tls, secret, timeout));
+            let task = tokio::spawn(open(uri, tls, secret, timeout, ack_timeout));
             async move { task.await.map_err(io::Error::other)?.map(TokioIo::new) }
         }))
     }
@@ -64,7 +71,6 @@ impl PeerDialer {
         });
         endpoint
             .http2_keep_alive_interval(Duration::from_millis(options.keepalive_ms))
-            .keep_alive_timeout(Duration::from_millis(options.keepalive_timeout_ms))
             .keep_alive_while_idle(true)
             .initial_stream_window_size(options.stream_window_bytes)
             .initial_connection_window_size(options.connection_window_bytes)
@@ -77,13 +83,15 @@ async fn open(
     tls: Option<Arc<Tls>>,
     secret: Option<Secret>,
     timeout: Duration,
+    ack_timeout: Option<Duration>,
 ) -> io::Result<Box<dyn Stream>> {
     let host = uri.host().unwrap_or_default();
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
     let target = (host.clone(), uri.port_u16().unwrap_or_default());
     let lookup = async move { tokio::net::lookup_host(target).await.map(Vec::from_iter) };
-    let connect =
-        move |address| connect_secured(address, host.clone(), tls.clone(), secret.clone());
+    let connect = move |address| {
+        connect_secured(address, host.clone(), tls.clone(), secret.clone(), ack_timeout)
+    };
     connect_any(lookup, timeout, connect).await
 }
 
@@ -93,9 +101,14 @@ async fn connect_secured(
     host: String,
     tls: Option<Arc<Tls>>,
     secret: Option<Secret>,
+    ack_timeout: Option<Duration>,
 ) -> io::Result<Box<dyn Stream>> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&stream).set_tcp_user_timeout(ack_timeout)?;
+    #[cfg(not(target_os = "linux"))]
+    let _ = ack_timeout;
     let mut stream: Box<dyn Stream> = match tls {
         None => Box::new(stream),
         Some(tls) => Box::new(tls.connect(&host, stream).await?),
@@ -115,15 +128,27 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// takes this long at 140 kB/s.
 const SNAPSHOT_KEEPALIVE_TIMEOUT_MS: u64 = 30_000;
 
+/// The keepalive timeout of other connections that carry data, as a multiple of the configured one.
+/// By default, a ping can then wait behind a full window of 16 MiB at 10 Mbit/s.
+const DATA_KEEPALIVE_FACTOR: u64 = 5;
+
 impl Dialer for PeerDialer {
     fn dial_dedicated(&self, address: &str) -> Channel {
-        self.connect(address)
+        let DialOptions { keepalive_ms, keepalive_timeout_ms: timeout_ms, .. } = self.options;
+        // TCP acknowledgments do not wait behind data, so they reveal a partition sooner than pings.
+        let ack_timeout_ms = keepalive_ms.saturating_add(timeout_ms).min(i32::MAX as u64);
+        let ping_timeout_ms = timeout_ms.saturating_mul(DATA_KEEPALIVE_FACTOR);
+        self.connect(address, ping_timeout_ms, Some(Duration::from_millis(ack_timeout_ms)))
+    }
+
+    fn dial_for_entries(&self, address: &str) -> Channel {
+        // Raft detects a stall itself, and then lets the followers elect another leader.
+        self.dial_for_snapshot(address)
     }
 
     fn dial_for_snapshot(&self, address: &str) -> Channel {
         let timeout = self.options.keepalive_timeout_ms.max(SNAPSHOT_KEEPALIVE_TIMEOUT_MS);
-        let options = DialOptions { keepalive_timeout_ms: timeout, ..self.options.clone() };
-        Self::new(options, self.guard.clone()).connect(address)
+        self.connect(address, timeout, None)
     }
 
     fn dial(&self, address: &str) -> Channel {
@@ -136,7 +161,7 @@ impl Dialer for PeerDialer {
             // hold clones of the channels.
             channels.clear();
         }
-        let channel = self.connect(address);
+        let channel = self.connect(address, self.options.keepalive_timeout_ms, None);
         channels.insert(address.to_owned(), channel.clone());
         channel
     }
