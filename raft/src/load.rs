@@ -12,8 +12,8 @@ use crate::options::Options;
 
 /// Interval of the timer whose delay is measured.
 const TICK: Duration = Duration::from_millis(250);
-/// The time in which a recorded delay loses half of its weight.
-const HALF_LIFE: Duration = Duration::from_secs(10);
+/// The half-life of the delays that extend the patience. Pauses recur while an overload lasts.
+const PATIENCE_HALF_LIFE_MS: u64 = 10_000;
 /// A link is congested if clients' entries wait this long for it.
 const CONGESTED_WAIT: Duration = Duration::from_millis(50);
 /// A link counts as congested for this long after such a wait.
@@ -23,18 +23,19 @@ pub(crate) const CLIENT_WEIGHT: u64 = 4;
 /// The longest time for which one part of a copy yields, so that every copy finishes.
 const YIELD_MAX: Duration = Duration::from_secs(4);
 
-/// The maximum of recent delays, which decays exponentially.
+/// The maximum of recent delays, which decays exponentially. By default it decays fast, so that one
+/// pause does not look like a lasting shortage.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Peak(Option<(Duration, Instant)>);
+pub(crate) struct Peak<const HALF_LIFE_MS: u64 = 1_500>(Option<(Duration, Instant)>);
 
-impl Peak {
+impl<const HALF_LIFE_MS: u64> Peak<HALF_LIFE_MS> {
     pub(crate) fn record(&mut self, delay: Duration) {
         self.0 = Some((delay.max(self.get()), Instant::now()));
     }
 
     pub(crate) fn get(self) -> Duration {
         let Some((delay, at)) = self.0 else { return Duration::ZERO };
-        delay.mul_f64((-at.elapsed().div_duration_f64(HALF_LIFE)).exp2())
+        delay.mul_f64((-at.elapsed().div_duration_f64(Duration::from_millis(HALF_LIFE_MS))).exp2())
     }
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct Load {
 struct State {
     next_tick: Option<Instant>,
     scheduling: Peak,
-    control: Peak,
+    control: Peak<PATIENCE_HALF_LIFE_MS>,
     sending: Peak,
     congested_at: Option<Instant>,
     /// The bytes of clients' entries that have waited for a link.
@@ -123,6 +124,7 @@ pub(crate) async fn run(load: Weak<Load>, metrics: Metrics) {
             let mut state = load.lock();
             if let Some(due) = state.next_tick.replace(next_tick) {
                 state.scheduling.record(due.elapsed());
+                state.control.record(due.elapsed());
             }
             metrics.scheduling_delay.set(state.scheduling.get().as_secs_f64());
             metrics.send_delay.set(state.sending.get().as_secs_f64());
@@ -148,7 +150,7 @@ mod tests {
         assert_eq!(load.patience().as_millis() / 100, 20);
         advance(Duration::from_secs(3)).await;
         assert_eq!(load.patience(), Duration::from_secs(5));
-        sleep(HALF_LIFE * 8).await;
+        sleep(Duration::from_millis(PATIENCE_HALF_LIFE_MS * 8)).await;
         assert_eq!(load.patience().as_millis() / 100, 20);
     }
 

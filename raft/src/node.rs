@@ -396,14 +396,14 @@ impl RaftNode {
             lock,
             links: inner.links.clone(),
             promise,
-            clock: Arc::clone(&clock),
+            clock,
         }));
         reversion::restore_halt(&opened, halted).await;
         if let Some(promise) = promise {
-            supervisor.spawn(elect_after(promise, raft.clone()));
+            supervisor.spawn(elect_after(promise, raft));
         }
         let replicated = inner.metrics.replicate_seconds.clone();
-        supervisor.spawn(submitter.run(raft, clock, inner.free_bytes(), replicated));
+        supervisor.spawn(submitter.run(opened.clone(), inner.free_bytes(), replicated));
         let observers = (supervisor.clone(), inner.probe.clone(), inner.metrics.clone());
         supervisor.spawn(observe(opened.clone(), observers));
         supervisor.spawn(StallGuard::new(opened.clone(), inner.syncs.clone(), options).run());

@@ -248,6 +248,7 @@ impl Shard {
     pub fn status(&self) -> Status {
         use openraft::async_runtime::Instant as _;
         use openraft::async_runtime::watch::WatchReceiver as _;
+        let is_only_late = self.accepts_requests();
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -256,7 +257,7 @@ impl Shard {
         let role = self.role();
         let voters = ids(membership.voter_ids().collect());
         let acked = metrics.last_quorum_acked;
-        let is_acked = acked.is_some_and(|acked| acked.elapsed() < QUORUM_TIMEOUT);
+        let is_acked = acked.is_some_and(|acked| is_only_late || acked.elapsed() < QUORUM_TIMEOUT);
         Status {
             shard: self.0.id,
             replica: self.0.replica,
