@@ -48,6 +48,9 @@ pub trait Machine: Send + Sync + 'static {
         batch: &mut WriteBatch,
     ) -> Result<Bytes, Error>;
 
+    /// Called before `batch` is written, to add rows that many of its commands have changed.
+    fn flush(&mut self, _batch: &mut WriteBatch) {}
+
     /// Called once all applied commands are written to the engine, so readers can be notified.
     fn written(&mut self);
 }

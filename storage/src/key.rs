@@ -50,8 +50,10 @@
 //!   32 to 51: message state of a queue, see [`queue`]; each [partition u64]...
 //!   52 to 59: transactions, their parts and idempotency keys, see [`transaction`]
 //!   60 configs     [resource type u8][name] the configs of a group or broker
+//!   61 sender      [sender u64] the last command of a process; see [`sender`]
 //!   62 consumer    [partition u64][key u64] a consumer of a queue
 //!   63 refused     [name] a topic that is not created automatically for a time
+//!   73 move        [partition u64] the last move of a partition, if newer than its topic's row
 //!   shard u32::MAX, generation 0: node-local rows
 //!   64 identity    [] this node's identity
 //!   65 replica     [shard u32] id of the shard's local replica
@@ -75,6 +77,7 @@ pub mod parameter;
 mod partition;
 pub mod queue;
 pub mod schema;
+pub mod sender;
 pub mod transaction;
 pub mod writer;
 
@@ -82,8 +85,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 pub use self::catalog::{
     all_configs, binding, bindings, cluster, configs, counters, exchange, exchanges, node, nodes,
-    placement, placements, refused_topic, refused_topics, subscription, subscriptions, topic,
-    topics,
+    partition_move, partition_moves, placement, placements, refused_topic, refused_topics,
+    subscription, subscriptions, topic, topics,
 };
 pub use self::local::{
     erasure, identity, payload_ref, payload_ref_of, payload_refs, promise, replica, replica_shard,
@@ -139,7 +142,9 @@ const ABORTED: u8 = 28;
 const CLIENT_QUOTA: u8 = 30;
 const FLOOR: u8 = 31;
 const CONFIGS: u8 = 60;
+const SENDER: u8 = 61;
 const REFUSED: u8 = 63;
+const MOVE: u8 = 73;
 
 const IDENTITY: u8 = 64;
 const REPLICA: u8 = 65;
@@ -257,7 +262,9 @@ pub fn all_restored(space: Space) -> KeyRange {
 pub fn is_backed_up(key: &[u8]) -> bool {
     !matches!(
         key.first(),
-        None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR | REFUSED | WRITER))
+        None | Some(
+            &(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR | REFUSED | WRITER | SENDER)
+        )
     )
 }
 

@@ -171,7 +171,7 @@ fn replay(
         Err(error) if error.is_damage() => state.reload().map(|()| Some(error))?,
         Err(error) => return Err(error),
     };
-    if matches!(state.machine, ShardMachine::Restoring(_))
+    if matches!(state.machine, ShardMachine::Restoring(..))
         || state.machine.catalog().is_some_and(Catalog::is_restoring)
     {
         return Err(Error::Restoring);

@@ -81,6 +81,7 @@ impl ShardState {
             })?;
             check_level(machine)?;
         }
+        machine.flush(&mut batch);
         self.write(batch)?;
         Ok(reply)
     }

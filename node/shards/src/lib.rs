@@ -78,7 +78,5 @@ pub use self::options::{InvalidOption, Options};
 pub use self::read::ReadHandler;
 pub use self::read_limits::{ReadLimits, ReadReservation, WaitPermit};
 pub use self::retry::{RetryOutcome, RetryPolicy};
-pub use self::route::{
-    Ack, ProposalFuture, ProposeOptions, QuorumShortfall, Retries, Router, Routing,
-};
+pub use self::route::{ProposalFuture, ProposeOptions, QuorumShortfall, Retries, Router, Routing};
 pub use self::tasks::{Tasks, spawn_for_request, task_output};

@@ -249,6 +249,12 @@ impl Machine for PartitionsReplica {
         reply
     }
 
+    fn flush(&mut self, batch: &mut WriteBatch) {
+        if let Some(machine) = &mut self.machine {
+            machine.flush(batch);
+        }
+    }
+
     fn written(&mut self) {
         self.tracker.written();
         if std::mem::take(&mut self.restored) {

@@ -170,6 +170,7 @@ impl Node {
             dialer,
             queues: Arc::clone(&start.queues),
             options: options.route.clone(),
+            random: (start.random)(),
         };
         let memory = Memory::new(options.memory.clone());
         let reads_waiting = Gauge::default();

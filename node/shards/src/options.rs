@@ -171,9 +171,9 @@ pub struct RouteOptions {
     /// Maximum number of proposals (writes) waiting for a shard leader; further ones are throttled.
     /// At least 1; default 4,096.
     pub waiting_max: usize,
-    /// After a leader change, how long new writes wait for the former leader to answer earlier
-    /// ones, so that write order is kept. Skipped if that node has already been unresponsive for
-    /// this long. Default 250.
+    /// After a leader change, how long the former leader may be silent before its unanswered
+    /// requests get an unknown outcome. Eight times as long for writes whose response is expected.
+    /// Default 250.
     pub settle_ms: u64,
     /// Delay before a retry while a shard's leader is unknown. At least 1; default 50.
     pub retry_ms: u64,
@@ -193,8 +193,8 @@ pub struct RouteOptions {
     pub message_bytes_max: usize,
     /// Timeout for requests that do not specify a deadline. At least 100; default 30,000.
     pub timeout_ms: u64,
-    /// Timeout for opening the gRPC stream that forwards writes to another node. At least 50;
-    /// default 2,000.
+    /// Timeout for opening the gRPC stream that forwards writes to another node, if that node is
+    /// unreachable. At least 50; default 2,000.
     pub open_timeout_ms: u64,
     /// How long a shard must be without a quorum before requests to it fail. A request with its own
     /// timeout or wait time first waits for that to pass. 0 ..= 300,000; default 2,000.

@@ -1,9 +1,8 @@
 //! Routes proposals and reads to the leader of a shard. Proposals keep the order of the calls.
 //!
 //! Each shard has a [`Pipeline`] that sends proposals to its leader, either locally or over a
-//! stream to the leader's node ([`link`]). After a leader change, the pipeline waits for all
-//! proposals in flight. It then sends the rejected and the new ones to the new leader, in their
-//! original order.
+//! stream to the leader's node ([`link`]). It resends refused proposals in their original order,
+//! which the shard checks when it applies them.
 //!
 //! If a leader stops responding and another node takes over, idempotent proposals are retried
 //! ([`Retries::Safe`]), and the others fail with an [unknown outcome](Kind::Unknown). While a shard
@@ -16,27 +15,29 @@ mod pipeline;
 mod proposal;
 mod quorum;
 mod read;
+mod window;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_raft::{Dialer, PeerChannel, RaftNode};
 use kontiki_state::queue::ConsumerWakeup;
-use kontiki_state::shard::decode_outcome;
+use kontiki_state::shard::{Skipped, decode_outcome};
 use kontiki_storage::id::{NodeId, ShardId};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::connections::{Connection, Connections};
-use self::link::Link;
+use self::link::Peers;
 use self::pipeline::Pipeline;
 pub use self::proposal::ProposalFuture;
 pub use self::quorum::QuorumShortfall;
 use self::quorum::Quorums;
+use crate::budget::Budget;
 use crate::catalog::CatalogCopy;
 use crate::error::{Code, Error, Kind};
 use crate::machine::QueueEvents;
@@ -53,22 +54,11 @@ pub enum Routing {
     LeaderOnly,
 }
 
-/// The point at which a proposal is acknowledged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ack {
-    /// After the command has been applied.
-    Applied,
-    /// After the leader has appended the command to its log. The reply is empty.
-    Accepted,
-}
-
 /// Options for a proposal or a read.
 #[derive(Debug, Clone, Copy)]
 pub struct ProposeOptions {
     /// No attempt to send the request to a leader is started after this time.
     pub deadline: Instant,
-    /// The point at which the proposal is acknowledged.
-    pub ack: Ack,
     /// Whether the request may be forwarded to another node.
     pub routing: Routing,
     /// Set if this command may let consumers that wait on a queue receive messages. The command
@@ -83,9 +73,8 @@ pub struct ProposeOptions {
 impl ProposeOptions {
     /// Returns the default options: forward to the leader, and wait until the command is applied.
     pub fn applied_by(deadline: Instant) -> Self {
-        let (ack, routing) = (Ack::Applied, Routing::Forward);
-        let (brings, retries) = (None, Retries::Unsafe);
-        Self { deadline, ack, routing, brings, retries, quorum_deadline: deadline }
+        let (routing, brings, retries) = (Routing::Forward, None, Retries::Unsafe);
+        Self { deadline, routing, brings, retries, quorum_deadline: deadline }
     }
 
     /// Makes the request fail immediately if the shard has no quorum, instead of waiting for one.
@@ -121,13 +110,15 @@ struct Inner {
     queues: Arc<dyn QueueEvents>,
     options: RouteOptions,
     pipelines: RwLock<HashMap<ShardId, Arc<Pipeline>>>,
-    links: Mutex<HashMap<NodeId, Arc<Link>>>,
+    /// Identifies this process in the envelopes of its commands.
+    sender: u64,
+    peers: Peers,
     connections: Connections,
     /// The last known leaders of the shards that have no local replica.
     hints: watch::Sender<BTreeMap<ShardId, NodeId>>,
     quorums: Quorums,
     /// The number of proposals that wait for a leader.
-    waiting: AtomicUsize,
+    waiting: Arc<Budget>,
     stopping: AtomicBool,
     supervisor: Supervisor,
 }
@@ -139,24 +130,27 @@ pub struct Start {
     pub dialer: Arc<dyn Dialer>,
     pub queues: Arc<dyn QueueEvents>,
     pub options: RouteOptions,
+    pub random: [u8; 16],
 }
 
 impl Router {
     pub(crate) fn new(start: Start, supervisor: Supervisor) -> Self {
-        let Start { raft, catalog, dialer, queues, options } = start;
+        let Start { raft, catalog, dialer, queues, options, random } = start;
+        let [_, _, _, _, _, _, _, _, sender @ ..] = random;
         Self(Arc::new(Inner {
             node: raft.node(),
             connections: Connections::new(Arc::clone(&dialer), options.clone()),
+            waiting: Budget::new(options.waiting_max),
             raft,
             catalog,
             dialer,
             queues,
             options,
             pipelines: RwLock::default(),
-            links: Mutex::default(),
+            sender: u64::from_be_bytes(sender),
+            peers: Peers::default(),
             hints: watch::Sender::default(),
             quorums: Quorums::default(),
-            waiting: AtomicUsize::new(0),
             stopping: AtomicBool::new(false),
             supervisor,
         }))
@@ -181,13 +175,15 @@ impl Router {
         options: ProposeOptions,
     ) -> ProposalFuture {
         if self.0.stopping.load(Ordering::Acquire) {
-            return ProposalFuture::failed(shard, Error::stopping());
+            return ProposalFuture(Err(Error::stopping()));
         }
         if let Some(error) = self.halted_error(shard) {
-            return ProposalFuture::failed(shard, error);
+            return ProposalFuture(Err(error));
         }
         let request = Request { command, payloads, options, maybe_applied: false };
-        self.pipeline(shard).propose(self, request)
+        let pipeline = self.pipeline(shard);
+        pipeline.raise_level(self);
+        ProposalFuture(pipeline.propose(self, request))
     }
 
     fn pipeline(&self, shard: ShardId) -> Arc<Pipeline> {
@@ -198,15 +194,13 @@ impl Router {
             return Arc::clone(pipeline);
         }
         let mut pipelines = pipelines.write().expect("nothing panics under this lock");
-        Arc::clone(pipelines.entry(shard).or_insert_with(|| Arc::new(Pipeline::new(shard))))
+        let create = || Arc::new(Pipeline::new(shard, self.0.sender));
+        Arc::clone(pipelines.entry(shard).or_insert_with(create))
     }
 
-    fn link(&self, node: NodeId) -> Option<Arc<Link>> {
-        let address = self.peer_address(node)?;
-        let mut links = self.0.links.lock().expect("nothing panics under this lock");
-        let link = links.entry(node).or_insert_with(|| Arc::new(Link::new(node)));
-        link.set_address(address);
-        Some(Arc::clone(link))
+    fn throttled(&self, limit_name: &str, limit: usize) -> Error {
+        let retry_ms = u32::try_from(self.0.options.retry_ms).unwrap_or(u32::MAX);
+        Error::throttled(limit_name, limit, retry_ms)
     }
 
     fn peer_address(&self, node: NodeId) -> Option<String> {
@@ -224,6 +218,13 @@ impl Router {
     pub fn peer(&self, node: NodeId) -> Option<PeerClient<PeerChannel>> {
         let address = self.peer_address(node)?;
         Some(self.dedicated_client(node, &self.0.connections.shared(node, &address)))
+    }
+
+    /// Returns a gRPC client with its own connection, for a long stream of data.
+    pub fn bulk_peer(&self, node: NodeId) -> Option<PeerClient<PeerChannel>> {
+        let address = self.peer_address(node)?;
+        let channel = self.0.dialer.dial_for_snapshot(&address);
+        Some(self.client_on(self.0.raft.peer_channel(node, &address, channel)))
     }
 
     /// Returns a gRPC client for administrative calls to another node. It shares Raft's connection,
@@ -267,11 +268,17 @@ impl Request {
 
     /// Whether to resend the proposal after this result. Otherwise the result is final.
     fn should_retry(&mut self, result: &Result<Bytes, Error>) -> bool {
-        let Err(error) = result else { return false };
+        let error = match result {
+            Ok(reply) => return Skipped::decode(reply).is_some(),
+            Err(error) => error,
+        };
         if self.options.routing == Routing::LeaderOnly {
-            return false;
+            // The lease may have lapsed just before openraft saw the command. If this node has
+            // lost its leadership instead, the pipeline fails the proposal.
+            return error.kind == Kind::NotLeader && error.leader.is_none();
         }
-        if proposal::is_reroutable(error) {
+        // After `NO_LEADER`, the proposal has already waited for a leader and timed out.
+        if error.is_failover() && error.code != Code::NO_LEADER {
             return true;
         }
         let lost = error.kind == Kind::Unknown && error.code == Code::OUTCOME_UNKNOWN;
@@ -284,8 +291,7 @@ impl Request {
     /// Returns the result to report to the caller. If the last attempt failed but an earlier one
     /// may have been applied, that is "outcome unknown".
     fn final_result(&self, shard: ShardId, result: Result<Bytes, Error>) -> Result<Bytes, Error> {
-        let is_rejection =
-            |reply: &Bytes| !reply.is_empty() && !matches!(decode_outcome(reply), Ok(Ok(_)));
+        let is_rejection = |reply: &Bytes| !matches!(decode_outcome(reply), Ok(Ok(_)));
         match result {
             Ok(reply) if !(self.maybe_applied && is_rejection(&reply)) => Ok(reply),
             Err(error) if !self.maybe_applied => Err(error),

@@ -12,7 +12,7 @@ use kontiki_proto::node::{
     ReadResponse, propose_request,
 };
 use kontiki_state::queue::{self, ConsumerWakeup};
-use kontiki_state::shard;
+use kontiki_state::shard::{self, Envelope};
 use kontiki_storage::id::{NodeId, PartitionId, ShardId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -132,6 +132,7 @@ impl Node {
 }
 
 /// The last round of each shard in which a stream's proposal was refused, and will be retried.
+/// Proposals with an [`Envelope`] have no round.
 #[derive(Default)]
 struct RefusedRounds(BTreeMap<u32, u64>);
 
@@ -181,13 +182,18 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
     if let Some(shortfall) = node.router.shortfall(shard) {
         return Box::pin(std::future::ready(rejected(&Error::no_quorum(&shortfall))));
     }
+    let (envelope, command) = Envelope::split(&request.command);
     if matches!(request.brings, Some(propose_request::Brings::Messages(_))) {
         let is_purged = |source| node.catalog.read(|catalog| catalog.is_purged(source));
-        if let Err(error) = check_source(&request.command, is_purged) {
+        if let Err(error) = check_source(command, is_purged) {
             return Box::pin(std::future::ready(rejected(&error)));
         }
     }
     let pending = replica.submit(request.command, request.payloads);
+    if let Some(envelope) = envelope.filter(|_| pending.is_throttled()) {
+        // Otherwise its successors would be replicated, skipped and resent, which adds to the load.
+        drop(replica.submit(envelope.wrap(&[]), Vec::new()));
+    }
     if let Some(brings) = request.brings {
         let brings = match brings {
             propose_request::Brings::Messages(queue) => {
@@ -198,17 +204,11 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
         node.queues.submitted(&replica, brings);
     }
     let within = Duration::from_millis(request.timeout_ms.into());
-    let accepted = request.ack == 1;
     Box::pin(async move {
-        let outcome = async {
-            if accepted {
-                pending.accepted().await.map(|()| Bytes::new())
-            } else {
-                pending.await.map(|done| done.reply)
+        let failure = match tokio::time::timeout(within, pending).await {
+            Ok(Ok(done)) => {
+                return ProposeResponse { correlation_id, failure: None, reply: done.reply };
             }
-        };
-        let failure = match tokio::time::timeout(within, outcome).await {
-            Ok(Ok(reply)) => return ProposeResponse { correlation_id, failure: None, reply },
             Ok(Err(error)) => Error::propose(shard, &error),
             Err(_) => Error::outcome_unknown(&format!("the leader of shard {shard}")),
         };

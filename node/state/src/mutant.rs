@@ -114,6 +114,8 @@ pub enum Mutant {
     GrowthRehashesGroups,
     /// A mirror stores a batch at its log end, instead of at the offset that it has in the source.
     MirrorClosesGaps,
+    /// A command is applied although its predecessor was not, or after a later one.
+    OrderUnchecked,
 }
 
 /// Whether this deliberate bug is enabled in this process.

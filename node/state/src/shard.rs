@@ -7,6 +7,7 @@
 mod era;
 mod machine;
 mod moves;
+mod order;
 mod replace;
 mod restore;
 
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 pub use self::machine::{Effects, ShardMachine};
+pub use self::order::{Envelope, Senders, Skipped};
 pub use self::restore::{ShardRestore, is_restoring};
 use crate::codec::{self, Undecodable};
 use crate::rejection::Rejection;

@@ -67,6 +67,7 @@ impl Shard {
     }
 
     pub(crate) fn write(&mut self) {
+        self.machine.flush(&mut self.batch);
         self.rows.write(std::mem::take(&mut self.batch));
     }
 
@@ -78,13 +79,14 @@ impl Shard {
                 assert_eq!(loaded, current, "the reloaded state differs from the in-memory state");
             }
             (
-                ShardMachine::Partitions(loaded, loaded_queues),
-                ShardMachine::Partitions(current, current_queues),
+                ShardMachine::Partitions(loaded, loaded_queues, loaded_senders),
+                ShardMachine::Partitions(current, current_queues, current_senders),
             ) => {
+                assert_eq!(loaded_senders, current_senders);
                 let same = loaded.same_state(current) && loaded_queues.same_state(current_queues);
                 assert!(same, "the reloaded state differs from the in-memory state");
             }
-            (ShardMachine::Restoring(loaded), ShardMachine::Restoring(current)) => {
+            (ShardMachine::Restoring(loaded, _), ShardMachine::Restoring(current, _)) => {
                 assert_eq!(loaded, current, "the reloaded state differs from the in-memory state");
             }
             (_, _) => panic!("the reloaded machine is of a different kind"),

@@ -1,19 +1,64 @@
 //! Linearizable reads: checks that this replica is the leader and has applied all committed
 //! entries.
 
+use std::time::Duration;
+
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use kontiki_storage::id::{LogIndex, ReplicaId};
-use openraft::ReadPolicy;
 use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::{LinearizerOption, ReadPolicy};
 
 use super::Shard;
 use crate::error::ReadError;
 use crate::mutant::{self, Mutant};
 
+/// The state of a leader's contact with a quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum QuorumContact {
+    /// openraft accepts writes.
+    Recent,
+    /// The lease has lapsed, but a quorum is connected and may still renew it. Requests wait.
+    Late,
+    /// This replica does not lead, or its quorum is disconnected or has been silent for too long.
+    Lost,
+}
+
 impl Shard {
+    /// Whether this replica leads, and has a lease or expects one. It proves nothing about reads.
+    #[must_use]
+    pub fn accepts_requests(&self) -> bool {
+        self.quorum_contact() != QuorumContact::Lost
+    }
+
+    pub(super) fn quorum_contact(&self) -> QuorumContact {
+        if !self.role().leads {
+            return QuorumContact::Lost;
+        }
+        let receiver = self.0.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        let voters = || metrics.membership_config.membership().voter_ids().map(ReplicaId);
+        let age = metrics.last_quorum_acked.map(|acked| acked.elapsed());
+        if age.is_some_and(|age| age < self.0.submitter.lease()) || voters().eq([self.replica()]) {
+            return QuorumContact::Recent;
+        }
+        let voters = Vec::from_iter(voters());
+        drop(metrics);
+        let is_connected = |voter: &&ReplicaId| {
+            **voter == self.replica() || self.0.links.get(voter.node()).is_some_and(|it| it.is_up())
+        };
+        let is_late = voters.iter().filter(is_connected).count() * 2 > voters.len()
+            && age.or_else(|| self.term_age()).is_some_and(|age| age < self.silence_max());
+        if is_late { QuorumContact::Late } else { QuorumContact::Lost }
+    }
+
+    /// A leader waits for its followers for as long as they would wait for it.
+    pub(super) fn silence_max(&self) -> Duration {
+        self.0.submitter.lease() + self.0.links.load.patience()
+    }
+
     /// Whether this replica holds a valid leader lease now. Call it after a read: `true` proves
     /// that the data was current, even if the process paused in between.
     #[must_use]
@@ -99,15 +144,29 @@ impl Shard {
         // Check the leader lease again afterwards, because it may have expired meanwhile.
         // openraft's own check is not enough, because it does not allow for clock drift.
         if self.lease_holds()
-            && let Ok(index) = self.confirm(ReadPolicy::LeaseRead, is_local).await
+            && let Ok(index) = self.confirm(ReadPolicy::LeaseRead.into(), is_local).await
             && self.lease_holds()
         {
             return Ok(index);
         }
-        self.confirm(ReadPolicy::ReadIndex, is_local).await
+        let policy = LinearizerOption::from(ReadPolicy::ReadIndex);
+        self.confirm(policy.with_wait_timeout(self.silence_max()), is_local).await
     }
 
-    async fn confirm(&self, policy: ReadPolicy, is_local: bool) -> Result<LogIndex, ReadError> {
+    async fn quorum_lost(&self) {
+        loop {
+            tokio::time::sleep(self.0.submitter.lease()).await;
+            if self.role().leads && !self.accepts_requests() {
+                return;
+            }
+        }
+    }
+
+    async fn confirm(
+        &self,
+        policy: LinearizerOption,
+        is_local: bool,
+    ) -> Result<LogIndex, ReadError> {
         let (raft, mut role) = (&self.0.raft, self.watch());
         let confirm = async {
             let read = raft.get_read_linearizer(policy).await?;
@@ -128,6 +187,7 @@ impl Shard {
                 return Err(ReadError::NotLeader { leader });
             }
             confirmed = confirm => confirmed,
+            () = self.quorum_lost() => return Err(ReadError::NoQuorum),
         };
         match confirmed {
             Ok(index) => Ok(index),

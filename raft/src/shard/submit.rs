@@ -1,21 +1,28 @@
 //! Batches commands into log entries. While earlier entries are in flight, the commands of many
-//! callers share an entry; otherwise a command is proposed immediately.
+//! callers share an entry; otherwise a command is proposed immediately. While the leader
+//! lease has lapsed, commands stay in the queue, because openraft would refuse them.
+
+mod admission;
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_storage::id::{LogIndex, NodeId, ReplicaId, ShardId};
+use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
+use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::{CallbackResponder, Progress, ShardClock};
+pub(crate) use self::admission::Admission;
+use super::read::QuorumContact;
+use super::{CallbackResponder, Progress, Shard};
 use crate::error::ProposeError;
 use crate::replica::Raft;
 use crate::types::{Command, Payload, Proposal, Types};
@@ -35,31 +42,13 @@ type Outcome = Result<Applied, ProposeError>;
 
 /// A submitted command: a future that resolves to its outcome.
 #[derive(Debug)]
-pub struct Pending {
-    outcome: oneshot::Receiver<Outcome>,
-    accepted: Option<oneshot::Receiver<()>>,
-}
+pub struct Pending(Result<oneshot::Receiver<Outcome>, ProposeError>);
 
 impl Pending {
-    fn rejected(error: ProposeError) -> Self {
-        let (sender, outcome) = oneshot::channel();
-        // This send cannot fail: the channel's receiver is still in scope.
-        let _ = sender.send(Err(error));
-        Self { outcome, accepted: None }
-    }
-
-    /// Resolves when the leader has accepted the command for its log (not durable yet), or has
-    /// rejected it.
-    ///
-    /// # Errors
-    /// The same errors as [`Pending`] itself, if the command was rejected.
-    pub async fn accepted(mut self) -> Result<(), ProposeError> {
-        if let Some(accepted) = self.accepted.take()
-            && accepted.await.is_ok()
-        {
-            return Ok(());
-        }
-        self.await.map(|_| ())
+    /// Whether the command was not queued because too many bytes are pending.
+    #[must_use]
+    pub fn is_throttled(&self) -> bool {
+        matches!(self.0, Err(ProposeError::Overloaded { .. }))
     }
 }
 
@@ -67,119 +56,25 @@ impl Future for Pending {
     type Output = Outcome;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome> {
-        let outcome = std::task::ready!(Pin::new(&mut self.outcome).poll(context));
-        // The sender was dropped: the shard stopped while the command was in flight.
-        Poll::Ready(outcome.unwrap_or(Err(ProposeError::Unknown)))
+        let receiver = self.0.as_mut().map_err(|error| error.clone())?;
+        Pin::new(receiver).poll(context).map(|it| it.unwrap_or(Err(ProposeError::Unknown)))
     }
 }
 
-/// The node-wide limits on memory and disk space that decide whether a new command is accepted.
-#[derive(Debug)]
-pub(crate) struct Admission {
-    node: NodeId,
-    pending_bytes: AtomicUsize,
-    pending_bytes_max: usize,
-    command_bytes_max: usize,
-    /// Free bytes on the disk at the last check.
-    free_bytes: AtomicU64,
-    /// Free bytes on the disk of the key-value store. Payload files may be on another disk.
-    rows_free_bytes: AtomicU64,
-    free_bytes_min: u64,
-    /// Minimum free disk space, in bytes, for accepting a command without payloads, such as one
-    /// that frees space.
-    free_bytes_small_min: u64,
-    stopping: AtomicBool,
-}
-
-impl Admission {
-    pub(crate) fn new(node: NodeId, options: &crate::Options) -> Arc<Self> {
-        Arc::new(Self {
-            node,
-            pending_bytes: AtomicUsize::new(0),
-            pending_bytes_max: options.proposals_bytes_max,
-            command_bytes_max: options.link_message_bytes_max.saturating_sub(1 << 20),
-            free_bytes: AtomicU64::new(u64::MAX),
-            rows_free_bytes: AtomicU64::new(u64::MAX),
-            free_bytes_min: options.free_bytes_propose_min,
-            free_bytes_small_min: options.free_bytes_rows_min(),
-            stopping: AtomicBool::new(false),
-        })
-    }
-
-    pub(crate) fn stop(&self) {
-        self.stopping.store(true, Ordering::Release);
-    }
-
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn set_free_bytes(&self, free: u64) {
-        self.free_bytes.store(free, Ordering::Relaxed);
-    }
-
-    pub(crate) fn free_bytes(&self) -> u64 {
-        self.free_bytes.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_rows_free_bytes(&self, free: u64) {
-        self.rows_free_bytes.store(free, Ordering::Relaxed);
-    }
-
-    pub(crate) fn rows_free_bytes(&self) -> u64 {
-        self.rows_free_bytes.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn pending_bytes(&self) -> usize {
-        self.pending_bytes.load(Ordering::Relaxed)
-    }
-
-    fn admit(&self, size: usize, has_payloads: bool) -> Result<(), ProposeError> {
-        if self.is_stopping() {
-            return Err(ProposeError::Stopping);
-        }
-        if size > self.command_bytes_max {
-            return Err(ProposeError::TooLarge { size, limit: self.command_bytes_max });
-        }
-        self.check_disk(has_payloads)?;
-        let before = self.pending_bytes.fetch_add(size, Ordering::AcqRel);
-        if before > 0 && before + size > self.pending_bytes_max {
-            self.pending_bytes.fetch_sub(size, Ordering::AcqRel);
-            let limit = self.pending_bytes_max;
-            return Err(ProposeError::Overloaded { pending: before, limit });
-        }
-        Ok(())
-    }
-
-    /// Checks that the disk has enough free space for a command with or without payloads.
-    fn check_disk(&self, has_payloads: bool) -> Result<(), ProposeError> {
-        let (free, limit) = if has_payloads {
-            (self.free_bytes(), self.free_bytes_min)
-        } else {
-            (self.rows_free_bytes(), self.free_bytes_small_min)
-        };
-        let node = self.node;
-        if free < limit { Err(ProposeError::DiskFull { node, free, limit }) } else { Ok(()) }
-    }
-
-    fn release(&self, size: usize) {
-        self.pending_bytes.fetch_sub(size, Ordering::AcqRel);
-    }
-}
+/// Receives a command's outcome. It is never called under the lock of the queue.
+type Callback = Box<dyn FnOnce(Outcome) + Send>;
 
 /// The caller of a queued or in-flight command.
 struct CommandWaiter {
     size: usize,
-    outcome: Option<oneshot::Sender<Outcome>>,
-    accepted: Option<oneshot::Sender<()>>,
+    callback: Option<Callback>,
     admission: Arc<Admission>,
 }
 
 impl CommandWaiter {
     fn finish(mut self, outcome: Outcome) {
-        if let Some(sender) = self.outcome.take() {
-            // The caller may have dropped its future.
-            let _ = sender.send(outcome);
+        if let Some(callback) = self.callback.take() {
+            callback(outcome);
         }
     }
 }
@@ -187,6 +82,10 @@ impl CommandWaiter {
 impl Drop for CommandWaiter {
     fn drop(&mut self) {
         self.admission.release(self.size);
+        if let Some(callback) = self.callback.take() {
+            // The shard has stopped while the command was in flight.
+            callback(Err(ProposeError::Unknown));
+        }
     }
 }
 
@@ -216,7 +115,8 @@ impl CommandQueue {
 }
 
 /// Commands that must not overtake each other. After the leader has refused any command, it refuses
-/// the rest of a sequence too, because its caller may not have seen that refusal yet.
+/// the rest of a sequence too, because its caller may not have seen that refusal yet. Commands
+/// whose order the state machine checks need no sequence.
 #[derive(Debug, Default)]
 pub struct Sequence {
     refusals: Option<u64>,
@@ -238,6 +138,7 @@ struct SubmitterInner {
     /// quorum.
     full_followers: AtomicU32,
     limits: Limits,
+    lease: Duration,
 }
 
 #[derive(Clone, Copy)]
@@ -266,7 +167,13 @@ impl Submitter {
             in_flight,
             full_followers,
             limits,
+            lease: Duration::from_millis(options.election_timeout_ms_max),
         }))
+    }
+
+    /// Returns the time after a quorum's last response for which openraft accepts writes.
+    pub(super) fn lease(&self) -> Duration {
+        self.0.lease
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, CommandQueue> {
@@ -274,19 +181,20 @@ impl Submitter {
     }
 
     /// Queues a command. Commands are proposed in call order.
-    pub(crate) fn submit(
+    fn submit(
         &self,
         progress: &Progress,
         command: Bytes,
         payloads: Vec<Bytes>,
         sequence: &mut Sequence,
-    ) -> Pending {
+        callback: Callback,
+    ) -> Result<(), ProposeError> {
         if progress.has_failed() {
-            return Pending::rejected(ProposeError::Failed { shard: self.0.shard });
+            return Err(ProposeError::Failed { shard: self.0.shard });
         }
         let role = *progress.role.borrow();
         if !role.leads {
-            return Pending::rejected(ProposeError::NotLeader { leader: role.leader });
+            return Err(ProposeError::NotLeader { leader: role.leader });
         }
         let payloads = payloads.into_iter().map(Payload::in_memory).collect();
         let command = Command { bytes: command, payloads };
@@ -294,34 +202,23 @@ impl Submitter {
         let has_payloads = !command.payloads.is_empty();
         let nodes = self.0.full_followers.load(Ordering::Relaxed);
         if has_payloads && nodes > 0 {
-            return Pending::rejected(ProposeError::FollowersFull { nodes });
+            return Err(ProposeError::FollowersFull { nodes });
         }
-        if let Err(error) = self.0.admission.admit(size, has_payloads) {
-            return Pending::rejected(error);
-        }
-        let (outcome, receiver) = oneshot::channel();
-        let (accepted, accepted_receiver) = oneshot::channel();
-        let pending = CommandWaiter {
-            size,
-            outcome: Some(outcome),
-            accepted: Some(accepted),
-            admission: self.0.admission.clone(),
-        };
         let mut queue = self.lock();
         if queue.closed {
-            drop(queue);
-            pending.finish(Err(ProposeError::Stopping));
-        } else if *sequence.refusals.get_or_insert(queue.refusals) != queue.refusals {
-            drop(queue);
-            pending.finish(Err(ProposeError::NotLeader { leader: None }));
-        } else {
-            queue.commands.push(command);
-            queue.waiters.push(pending);
-            queue.bytes += size;
-            drop(queue);
-            self.0.wake.notify_one();
+            return Err(ProposeError::Stopping);
         }
-        Pending { outcome: receiver, accepted: Some(accepted_receiver) }
+        if *sequence.refusals.get_or_insert(queue.refusals) != queue.refusals {
+            return Err(ProposeError::NotLeader { leader: None });
+        }
+        self.0.admission.admit(size, has_payloads)?;
+        let admission = self.0.admission.clone();
+        queue.commands.push(command);
+        queue.waiters.push(CommandWaiter { size, callback: Some(callback), admission });
+        queue.bytes += size;
+        drop(queue);
+        self.0.wake.notify_one();
+        Ok(())
     }
 
     /// Closes the queue and rejects all queued commands.
@@ -404,15 +301,14 @@ impl Submitter {
         if queue.commands.is_empty() || queue.held.is_some() {
             return None;
         }
-        let (commands, mut pending) = self.next_entry(&mut queue);
-        let accepted = pending.iter_mut().filter_map(|pending| pending.accepted.take()).collect();
+        let (commands, pending) = self.next_entry(&mut queue);
         let number = queue.next_entry_id;
         queue.next_entry_id += 1;
         queue.entries.push((number, pending));
         // Count the entry as in flight while still locked, so that a concurrent pause of proposals
         // (`hold`) waits for it.
         self.0.in_flight.fetch_add(1, Ordering::AcqRel);
-        Some((commands, InFlightEntry { submitter: self.clone(), number, accepted }))
+        Some((commands, InFlightEntry { submitter: self.clone(), number }))
     }
 
     fn next_entry(&self, queue: &mut CommandQueue) -> (Vec<Command>, Vec<CommandWaiter>) {
@@ -442,14 +338,16 @@ impl Submitter {
     /// space; `replicated` records the latency of each entry.
     pub(crate) async fn run(
         self,
-        raft: Raft,
-        clock: Arc<ShardClock>,
+        shard: Shard,
         free_bytes: impl Fn() -> u64,
         replicated: Histogram,
     ) {
+        let (raft, clock, mut role) = (&shard.0.raft, &shard.0.clock, shard.watch());
         loop {
+            let is_leased = self.wait_for_lease(&shard).await;
             let held = self.hold_deadline();
-            if self.0.in_flight.load(Ordering::Acquire) < self.0.limits.in_flight
+            if is_leased
+                && self.0.in_flight.load(Ordering::Acquire) < self.0.limits.in_flight
                 && let Some((commands, entry)) = self.take()
             {
                 // Check the free disk space again, because the last check may be a second old.
@@ -462,13 +360,22 @@ impl Submitter {
                     continue;
                 }
                 let time_ms = clock.now_ms();
-                propose(&raft, Proposal { time_ms, commands }, entry, &replicated).await;
+                propose(raft, Proposal { time_ms, commands }, entry, &replicated).await;
                 continue;
             }
             if self.lock().closed {
                 return;
             }
-            let woken = self.0.wake.notified();
+            let woken = async {
+                tokio::select! {
+                    biased;
+                    () = self.0.wake.notified() => {}
+                    // Queued commands are refused when the leadership or the quorum is lost, even
+                    // if the entries in flight never complete.
+                    _ = role.changed(), if is_leased => {}
+                    () = tokio::time::sleep(self.0.lease), if is_leased => {}
+                }
+            };
             match held {
                 None => woken.await,
                 // Proposals are paused, so also wake up when the pause ends.
@@ -476,15 +383,35 @@ impl Submitter {
             }
         }
     }
+
+    /// Returns true once commands are queued and this replica has a lease. Returns false if the
+    /// queue is empty, possibly because no lease could be expected and its commands were refused.
+    async fn wait_for_lease(&self, shard: &Shard) -> bool {
+        let (mut metrics, started) = (shard.0.raft.metrics(), Instant::now());
+        while !self.lock().commands.is_empty() {
+            match shard.quorum_contact() {
+                QuorumContact::Recent => return true,
+                // Responses that are always later than the lease never renew it.
+                QuorumContact::Late if started.elapsed() < shard.silence_max() => {
+                    let changed = tokio::time::timeout(self.0.lease / 4, metrics.changed()).await;
+                    if matches!(changed, Ok(Err(_))) {
+                        self.close();
+                    }
+                }
+                QuorumContact::Late | QuorumContact::Lost => {
+                    let leader = shard.role().leader.filter(|it| *it != shard.replica());
+                    let refused = self.lock().refuse_all();
+                    for waiter in refused {
+                        waiter.finish(Err(ProposeError::NotLeader { leader }));
+                    }
+                }
+            }
+        }
+        false
+    }
 }
 
-async fn propose(
-    raft: &Raft,
-    proposal: Proposal,
-    mut entry: InFlightEntry,
-    replicated: &Histogram,
-) {
-    let accepted = std::mem::take(&mut entry.accepted);
+async fn propose(raft: &Raft, proposal: Proposal, entry: InFlightEntry, replicated: &Histogram) {
     let (started, replicated) = (Instant::now(), replicated.clone());
     let responder = CallbackResponder::new(move |result: ClientWriteResult<Types>| {
         if result.is_ok() {
@@ -492,20 +419,14 @@ async fn propose(
         }
         entry.complete(result);
     });
-    if raft.client_write_ff(proposal, Some(responder)).await.is_ok() {
-        for sender in accepted {
-            // A send error is ignored: most callers wait only for the final result and have dropped
-            // this receiver.
-            let _ = sender.send(());
-        }
-    }
+    // If openraft has stopped, it drops the responder, which fails the commands.
+    let _ = raft.client_write_ff(proposal, Some(responder)).await;
 }
 
 /// An in-flight entry. If it is dropped without a result, the outcome of its commands is unknown.
 struct InFlightEntry {
     submitter: Submitter,
     number: u64,
-    accepted: Vec<oneshot::Sender<()>>,
 }
 
 impl InFlightEntry {
@@ -571,20 +492,29 @@ fn propose_error(error: &ClientWriteError<Types>) -> ProposeError {
     }
 }
 
-impl super::Shard {
+impl Shard {
     /// Queues a command with its payloads. Commands enter the log in call order.
     pub fn submit(&self, command: Bytes, payloads: Vec<Bytes>) -> Pending {
-        self.submit_in(&mut Sequence::default(), command, payloads)
+        let (sender, receiver) = oneshot::channel();
+        // The caller may have dropped its future.
+        let callback = move |outcome| drop(sender.send(outcome));
+        let queued = self.submit_in(&mut Sequence::default(), command, payloads, callback);
+        Pending(queued.map(|()| receiver))
     }
 
-    /// Like [`Self::submit`], for the next command of a sequence.
+    /// Like [`Self::submit`], for the next command of a sequence. Another task passes the outcome
+    /// to `callback`, which must not block.
+    ///
+    /// # Errors
+    /// The command was not queued, and `callback` is not called.
     pub fn submit_in(
         &self,
         sequence: &mut Sequence,
         command: Bytes,
         payloads: Vec<Bytes>,
-    ) -> Pending {
-        self.0.submitter.submit(&self.0.progress, command, payloads, sequence)
+        callback: impl FnOnce(Outcome) + Send + 'static,
+    ) -> Result<(), ProposeError> {
+        self.0.submitter.submit(&self.0.progress, command, payloads, sequence, Box::new(callback))
     }
 
     /// Records how many followers are low on disk space; pass 0 if the other replicas form a

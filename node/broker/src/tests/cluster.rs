@@ -108,7 +108,9 @@ async fn start_node(
     let disk = Disk::new();
     let time_ms = Arc::new(AtomicI64::new(BEGIN_MS));
     let clock = Arc::clone(&time_ms);
-    let numbers = AtomicU64::new(u64::from(node) << 32);
+    // A restarted node must not draw the same random numbers again.
+    static STARTS: AtomicU64 = AtomicU64::new(1);
+    let numbers = AtomicU64::new(STARTS.fetch_add(1, Ordering::Relaxed) << 32);
     let start = BrokerConfig {
         spec: spec(node, &members[&node], FeatureRange { newest, ..FeatureRange::THIS_RELEASE }),
         engine: MemoryEngine::open(&disk),

@@ -18,7 +18,7 @@ pub use kontiki_records::{Compression, partition_for_key};
 use kontiki_shards::headers::reserved;
 use kontiki_shards::moves::{AppendRequest, PendingAppend};
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Ack, Error, PartitionLocation, ProposeOptions, Retries, Routing, Share};
+use kontiki_shards::{Error, PartitionLocation, ProposeOptions, Retries, Routing, Share};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{self, Append, BatchAppendReply, BatchHeader};
 use kontiki_state::settings::{Settings, TimestampType};
@@ -149,10 +149,13 @@ impl Log {
         let required: Vec<(usize, Requirement)> =
             required.filter_map(|(at, write)| Some((at, write.requirement()?))).collect();
         Ok(async move {
-            let mut results =
-                join_all(written.into_iter().map(|write| write.outcome(deadline))).await;
-            // Other topics need the write budget while this request waits for a slow replica.
-            drop(share);
+            let mut results = if acks == Acks::None {
+                detach(written, share, deadline)
+            } else {
+                // Other topics need the write budget while this request waits for a slow replica.
+                let _share = share;
+                join_all(written.into_iter().map(|write| write.outcome(deadline))).await
+            };
             if !required.is_empty() {
                 Box::pin(log.wait_replicated(required, &mut results, deadline)).await;
             }
@@ -256,20 +259,14 @@ impl Log {
             self.check_in_sync(location.shard, in_sync_min, lagging).map_err(with_partition)?;
         let batch = self.checked_batch(kafka, data, &settings, requires_keys, validated, semantics);
         let batch = batch.map_err(with_partition)?;
-        let ack = match acks {
-            Acks::None => Ack::Accepted,
-            // Even with `Acks::Leader`, wait until the state machine has applied the batch, because
-            // it can still reject it.
-            Acks::Leader | Acks::Quorum | Acks::InSync => Ack::Applied,
-        };
         let proposed = self.propose_batch(
             location,
             &name.topic,
             batch,
-            ProposeOptions { ack, routing, ..ProposeOptions::applied_by(deadline) },
+            ProposeOptions { routing, ..ProposeOptions::applied_by(deadline) },
             semantics,
         );
-        let (proposed, name) = (proposed.map_err(with_partition)?, name.clone());
+        let name = name.clone();
         Ok(PartitionWrite::InFlight { proposed, acks, semantics, name, required, _guard: None })
     }
 
@@ -294,7 +291,7 @@ impl Log {
             semantics,
         )?;
         let options = ProposeOptions::applied_by(deadline);
-        let proposed = self.propose_batch(location, &name.topic, batch, options, semantics)?;
+        let proposed = self.propose_batch(location, &name.topic, batch, options, semantics);
         Ok(PartitionWrite::InFlight {
             proposed,
             acks: Acks::Quorum,
@@ -312,7 +309,7 @@ impl Log {
         (header, batch): (BatchHeader, Batch),
         options: ProposeOptions,
         semantics: Semantics,
-    ) -> Result<PendingAppend, Error> {
+    ) -> PendingAppend {
         let append =
             Append { partition: location.partition, payload: 0, header, leader_term: None };
         let resumes = semantics == Semantics::KafkaResuming
@@ -391,18 +388,8 @@ impl PartitionWrite {
     async fn outcome(self, deadline: Instant) -> Result<ProduceAck, Error> {
         match self {
             Self::Rejected(error) => Err(error),
-            Self::InFlight { proposed, acks: Acks::None, .. } => {
-                // The write continues in the background, and the client never gets its result.
-                kontiki_shards::spawn_for_request(async move {
-                    if let Err(error) = proposed.outcome().await {
-                        tracing::debug!(%error, "unacknowledged write failed");
-                    }
-                });
-                Ok(ProduceAck::unknown(Durability::None))
-            }
             Self::InFlight { proposed, acks, semantics, name, _guard, .. } => {
                 let outcome = proposed.outcome().await.map_err(|error| error.about(&name))?;
-                let outcome = outcome.ok_or_else(|| Error::internal("an append has no reply"))?;
                 match outcome.map_err(|rejection| semantics.error(rejection).about(&name))? {
                     shard::Reply::Partition(partition::Reply::Appended(_))
                         if acks == Acks::Leader =>
@@ -425,6 +412,30 @@ impl PartitionWrite {
             Self::Coalesced(gathered) => gathered.outcome(deadline).await,
         }
     }
+}
+
+/// Lets writes continue in the background, where they count against the write budget until they
+/// end. Returns the results for a client that does not wait for them.
+fn detach(
+    writes: Vec<PartitionWrite>,
+    share: Share,
+    deadline: Instant,
+) -> Vec<Result<ProduceAck, Error>> {
+    let result = |write: &PartitionWrite| match write {
+        PartitionWrite::Rejected(error) => Err(error.clone()),
+        PartitionWrite::InFlight { .. } | PartitionWrite::Coalesced(_) => {
+            Ok(ProduceAck::unknown(Durability::None))
+        }
+    };
+    let results = writes.iter().map(result).collect();
+    kontiki_shards::spawn_for_request(async move {
+        let outcomes = join_all(writes.into_iter().map(|write| write.outcome(deadline))).await;
+        drop(share);
+        for error in outcomes.into_iter().filter_map(Result::err) {
+            tracing::debug!(%error, "unacknowledged write failed");
+        }
+    });
+    results
 }
 
 impl ProduceAck {

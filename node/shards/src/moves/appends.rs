@@ -20,9 +20,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::{
-    Ack, Error, Node, ProposalFuture, ProposeOptions, Share, spawn_for_request, task_output,
-};
+use crate::{Error, Node, ProposalFuture, ProposeOptions, spawn_for_request, task_output};
 
 /// The number of locks that the partitions are spread over.
 const STRIPES: usize = 16;
@@ -74,7 +72,7 @@ pub struct PendingAppend(State);
 enum State {
     Sent(Ticket, ProposalFuture, u64),
     /// A task holds the append, so that it does not depend on when its caller polls.
-    Held(JoinHandle<Result<Option<Outcome>, Error>>),
+    Held(JoinHandle<Result<Outcome, Error>>),
 }
 
 /// An append's place in the order, which it leaves when this is dropped.
@@ -82,8 +80,6 @@ struct Ticket {
     node: Arc<Node>,
     request: AppendRequest,
     sequence: u64,
-    /// Counts the batch of a caller that does not wait for it.
-    share: Option<Share>,
 }
 
 /// The shard of a partition, and the number of its last decided move.
@@ -91,7 +87,6 @@ struct Ticket {
 struct Route {
     shard: ShardId,
     moves: u64,
-    is_moving: bool,
 }
 
 impl AppendOrder {
@@ -103,17 +98,8 @@ impl AppendOrder {
 
 impl Node {
     /// Proposes an append. Appends reach a partition in the order of the calls, even if it moves.
-    ///
-    /// # Errors
-    /// Throttled: an append without acknowledgement may have to be held, and memory is short.
-    pub fn append(self: &Arc<Self>, mut request: AppendRequest) -> Result<PendingAppend, Error> {
+    pub fn append(self: &Arc<Self>, request: AppendRequest) -> PendingAppend {
         let (partition, route) = (request.append.partition, self.route(&request));
-        let mut share = None;
-        if route.is_moving && request.options.ack == Ack::Accepted {
-            // Otherwise a refusal would go unnoticed.
-            request.options.ack = Ack::Applied;
-            share = Some(self.reserve_write(request.payload.len())?);
-        }
         let mut stripe = self.appends.stripe(partition);
         stripe.next += 1;
         let sequence = stripe.next;
@@ -127,20 +113,18 @@ impl Node {
         });
         let proposal = is_turn.then(|| self.propose_append(&request, route));
         drop(stripe);
-        let ticket = Ticket { node: Arc::clone(self), request, sequence, share };
-        Ok(PendingAppend(match proposal {
+        let ticket = Ticket { node: Arc::clone(self), request, sequence };
+        PendingAppend(match proposal {
             Some(proposal) => State::Sent(ticket, proposal, route.moves),
             None => State::Held(spawn_for_request(ticket.hold(0))),
-        }))
+        })
     }
 
     fn route(&self, request: &AppendRequest) -> Route {
         let partition = request.append.partition;
         self.catalog.read(|catalog| match catalog.partition_move(partition) {
-            Some(last) => {
-                Route { shard: last.host(), moves: last.decided(), is_moving: !last.is_finished() }
-            }
-            None => Route { shard: request.shard, moves: 0, is_moving: false },
+            Some(last) => Route { shard: last.host(), moves: last.decided() },
+            None => Route { shard: request.shard, moves: 0 },
         })
     }
 
@@ -159,17 +143,15 @@ impl Node {
 }
 
 impl PendingAppend {
-    /// Returns the result of the append; `None` with [`Ack::Accepted`].
+    /// Returns the result of the append.
     ///
     /// # Errors
     /// The shard is unavailable, or the deadline has passed.
-    pub async fn outcome(self) -> Result<Option<Outcome>, Error> {
+    pub async fn outcome(self) -> Result<Outcome, Error> {
         let held = match self.0 {
             State::Held(held) => held,
             State::Sent(ticket, proposal, moves) => match ticket.reply(proposal).await? {
-                Some(Err(Rejection::PartitionMoved { .. })) => {
-                    spawn_for_request(ticket.hold(moves + 1))
-                }
+                Err(Rejection::PartitionMoved { .. }) => spawn_for_request(ticket.hold(moves + 1)),
                 outcome => return Ok(outcome),
             },
         };
@@ -189,25 +171,21 @@ enum Attempt {
 }
 
 impl Ticket {
-    async fn reply(&self, mut proposal: ProposalFuture) -> Result<Option<Outcome>, Error> {
+    async fn reply(&self, mut proposal: ProposalFuture) -> Result<Outcome, Error> {
         let reply = timeout_at(self.request.options.deadline, &mut proposal).await;
         let reply = reply.unwrap_or_else(|_| Err(proposal.timeout_error()))?;
-        Ok(if reply.is_empty() { None } else { Some(decode_outcome(&reply)?) })
+        Ok(decode_outcome(&reply)?)
     }
 
     /// Sends the append in its turn, with a number of at least `moves_min`, until it is admitted.
-    async fn hold(mut self, mut moves_min: u64) -> Result<Option<Outcome>, Error> {
-        if self.request.options.ack == Ack::Accepted {
-            self.request.options.ack = Ack::Applied;
-            self.share = Some(self.node.reserve_write(self.request.payload.len())?);
-        }
+    async fn hold(self, mut moves_min: u64) -> Result<Outcome, Error> {
         let (turn, deadline) = (Arc::new(Notify::new()), self.request.options.deadline);
         let mut waiting: Option<(u64, Instant)> = None;
         loop {
             let mut versions = self.node.catalog.watch();
             let until = match self.try_send(moves_min, &turn) {
                 Attempt::Sent(proposal, moves) => match self.reply(proposal).await? {
-                    Some(Err(Rejection::PartitionMoved { .. })) => {
+                    Err(Rejection::PartitionMoved { .. }) => {
                         moves_min = moves + 1;
                         continue;
                     }

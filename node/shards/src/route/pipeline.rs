@@ -1,507 +1,421 @@
-//! Keeps the proposals of one shard in order across leader changes.
+//! Sends this node's proposals for one shard to its leader, in the order that [`Window`] keeps.
 //!
-//! The caller holds each proposal's future; this module tracks their order. While proposals are in
-//! flight, a task watches for leader changes, and stops waiting for a former leader that does not
-//! respond.
+//! While the leader is stable, callers send their own proposals, and responses go directly to them.
+//! The pipeline's task handles the rest: leader changes, resending and deadlines. Its timers decide
+//! only how long it waits for a response, never the order.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::poll_fn;
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_raft::Sequence;
+use kontiki_proto::node::ProposeRequest;
+use kontiki_raft::{Sequence, Shard};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::partition;
+use kontiki_state::shard::{Command, Skipped, decode_outcome};
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::{Notify, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::proposal::{InFlight, PipelinePosition, Queued, ResponseReceiver, is_reroutable};
-use super::{Ack, ProposalFuture, Request, Router, Routing};
+use super::link::Link;
+use super::proposal::ProposalHandle;
+use super::window::{Proposal, Window};
+use super::{ProposalFuture, ProposeOptions, Request, Retries, Router, Routing};
 use crate::error::Error;
 
-type Responder = oneshot::Sender<Result<Bytes, Error>>;
+/// The interval at which the task checks deadlines and the connection, and ends if it is idle.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The wait for a response that is expected, as a multiple of `broker.route.settle_ms`.
+const EXPECTED_RESPONSE_FACTOR: u32 = 8;
+/// The delay between attempts to raise the level of a shard, which refuses during a restore.
+const RAISE_RETRY: Duration = Duration::from_secs(1);
 
-/// How long the task that watches for leader changes outlives the last proposal. This avoids
-/// spawning a task for each occasional proposal.
-const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Sends this node's proposals for one shard to the shard's leader, in order.
-#[derive(Debug)]
 pub(super) struct Pipeline {
-    shard: ShardId,
+    pub(super) shard: ShardId,
     state: Mutex<State>,
-    /// Notified when no proposal is in flight any more.
-    all_completed: Notify,
+    /// Wakes the task when a round is closed, and when its last proposal has left it.
+    wake: Notify,
+    /// Whether [`Self::raise_level`] is in progress or has succeeded.
+    is_raising: AtomicBool,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    /// The sequence number of the next proposal.
-    next: u64,
-    /// Counts leader changes, so that a late response from a previous leader is recognized and does
-    /// not change `in_flight`. Retries also begin a new round, once nothing is in flight.
-    round: u64,
-    /// Number of proposals in flight to the current leader.
-    in_flight: usize,
-    /// The leader that the in-flight proposals were sent to.
+pub(super) struct State {
+    pub(super) window: Window,
+    next_id: u64,
+    /// The node to which the round is sent.
     leader: Option<NodeId>,
-    /// Proposals that wait for a leader, by sequence number.
-    waiting: BTreeMap<u64, QueuedProposal>,
-    /// Whether a background task is sending the queued proposals to the leader.
-    draining: bool,
-    /// Whether a task is watching for leader changes.
-    watched: bool,
-    /// The node that last rejected a proposal, and when. Proposals are not sent to that node again
-    /// immediately.
-    last_rejection: Option<(NodeId, Instant)>,
-    /// The last round in which another node rejected a proposal.
-    rejected_round: Option<u64>,
-    /// The in-flight proposals, if this node is their leader.
+    /// The stream to that node, unless it is this one.
+    pub(super) link: Option<Link>,
+    /// Guards the order of a round without envelopes, if this node is its leader.
     sequence: Sequence,
+    /// Whether the commands of new rounds get envelopes.
+    is_checked: bool,
+    has_task: bool,
+    /// Whether the task is ending the round, so that no caller may begin the next one.
+    is_fencing: bool,
 }
 
-/// A completed wait for the in-flight proposals: the next leader, and the abandoned one, if any.
-type Waited = (Option<NodeId>, Option<NodeId>);
-
-impl State {
-    /// Whether the waiting proposals must wait for the in-flight ones, given the previous wait.
-    fn must_wait(&self, wait @ (_, former): Waited, waited: Option<Waited>) -> bool {
-        // A leader rejects the rest of such a round, which ends only when nothing is in flight.
-        let is_rejected = former.is_none() && self.rejected_round == Some(self.round);
-        self.in_flight > 0 && (is_rejected || waited != Some(wait))
-    }
-}
-
-#[derive(Debug)]
-struct QueuedProposal {
-    request: Request,
-    responder: Responder,
-}
-
-/// The next step of the task that sends queued proposals to the leader.
-enum DrainStep {
-    /// No proposal is waiting.
-    Done,
-    /// No leader is available yet.
-    Wait,
-    /// Send the waiting proposals to this node.
-    SendTo(NodeId),
-    /// Wait for the in-flight proposals to complete. The value is the previous leader, if it has
-    /// changed.
-    WaitInFlight(Option<NodeId>),
-}
-
-/// A proposal that was dequeued and sent to a leader.
-struct DequeuedProposal {
-    position: PipelinePosition,
-    leader: NodeId,
-    request: Request,
-    responder: Responder,
-    receiver: Result<ResponseReceiver, Error>,
+/// The state of a shard as this node knows it. It is read before the pipeline is locked, because
+/// replicas take that lock to report outcomes.
+struct Target {
+    leader: Option<NodeId>,
+    term: u64,
+    replica: Option<Shard>,
+    /// Without a quorum nothing is sent, so that callers learn that nothing was applied.
+    has_quorum: bool,
 }
 
 impl Pipeline {
-    pub(super) fn new(shard: ShardId) -> Self {
-        Self { shard, state: Mutex::default(), all_completed: Notify::new() }
+    pub(super) fn new(shard: ShardId, sender: u64) -> Self {
+        let state = State {
+            window: Window::new(shard, sender),
+            next_id: 0,
+            leader: None,
+            link: None,
+            sequence: Sequence::default(),
+            is_checked: false,
+            has_task: false,
+            is_fencing: false,
+        };
+        Self {
+            shard,
+            state: Mutex::new(state),
+            wake: Notify::new(),
+            is_raising: AtomicBool::new(false),
+        }
     }
 
-    pub(super) fn shard(&self) -> ShardId {
-        self.shard
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nothing panics under this lock")
     }
 
-    /// Assigns the next sequence number, and sends the proposal to the leader or queues it.
-    pub(super) fn propose(self: &Arc<Self>, router: &Router, request: Request) -> ProposalFuture {
-        let leader = router.leader(self.shard);
-        if request.options.routing == Routing::LeaderOnly && leader != Some(router.0.node) {
-            let subject = format!("shard {}", self.shard);
-            return ProposalFuture::failed(self.shard, Error::not_leader(&subject, leader));
-        }
-        let mut state = self.lock();
-        let number = state.next;
-        state.next += 1;
-        let moved = state.leader != leader && state.in_flight > 0;
-        // If the shard has no quorum, do not send the proposal. The caller can then be told that it
-        // was definitely not applied.
-        let can_send = !state.draining && !moved && router.shortfall(self.shard).is_none();
-        let Some(leader) = leader.filter(|_| can_send) else {
-            return self.enqueue(router, &mut state, number, request);
-        };
-        if state.in_flight == 0 {
-            state.sequence = Sequence::default();
-        }
-        match self.submit(router, &mut state, leader, &request) {
-            Ok(receiver) => {
-                state.leader = Some(leader);
-                state.in_flight += 1;
-                let position = PipelinePosition { number, round: state.round };
-                self.start_watcher(router, &mut state);
-                drop(state);
-                let (router, pipeline) = (router.clone(), Arc::clone(self));
-                let (request, receiver) = (Some(request), Some(receiver));
-                let sent = InFlight { router, pipeline, position, leader, request, receiver };
-                ProposalFuture::sent(self.shard, sent)
-            }
-            Err(error) if is_reroutable(&error) => {
-                self.enqueue(router, &mut state, number, request)
-            }
-            Err(error) => ProposalFuture::failed(self.shard, error),
+    /// Changes the window, and wakes the task if that gives it work.
+    pub(super) fn update(&self, change: impl FnOnce(&mut Window)) {
+        let window = &mut self.lock().window;
+        let before = (window.is_open(), window.is_round_empty());
+        change(window);
+        if !window.is_open() && before != (false, window.is_round_empty()) {
+            self.wake.notify_one();
         }
     }
 
-    fn enqueue(
-        self: &Arc<Self>,
-        router: &Router,
-        state: &mut State,
-        number: u64,
-        request: Request,
-    ) -> ProposalFuture {
-        let limit = router.0.options.waiting_max;
-        if !router.enter_waiting(limit) {
-            let retry_ms = u32::try_from(router.0.options.retry_ms).unwrap_or(u32::MAX);
-            let error = Error::throttled("broker.route.waiting_max", limit, retry_ms);
-            return ProposalFuture::failed(self.shard, error);
-        }
-        let (sender, response) = oneshot::channel();
-        state.waiting.insert(number, QueuedProposal { request, responder: sender });
-        self.start_drain(router, state);
-        let (router, pipeline) = (router.clone(), Arc::clone(self));
-        ProposalFuture::queued(self.shard, Queued { router, pipeline, number, response })
+    fn target(&self, router: &Router) -> Target {
+        let (leader, term) = router.leader_and_term(self.shard);
+        let has_quorum = router.shortfall(self.shard).is_none();
+        Target { leader, term, replica: router.0.raft.shard(self.shard), has_quorum }
     }
 
-    /// Removes a waiting proposal. Returns `None` if it was already sent or completed.
-    pub(super) fn cancel(&self, router: &Router, number: u64) -> Option<Request> {
-        let waiting = self.lock().waiting.remove(&number)?;
-        router.leave_waiting();
-        Some(waiting.request)
-    }
-
-    /// Submits a proposal to a local or remote leader.
-    fn submit(
-        &self,
-        router: &Router,
-        state: &mut State,
-        leader: NodeId,
-        request: &Request,
-    ) -> Result<ResponseReceiver, Error> {
-        if leader != router.0.node {
-            if request.options.routing == Routing::LeaderOnly {
-                let subject = format!("shard {}", self.shard);
-                return Err(Error::not_leader(&subject, Some(leader)));
-            }
-            let link = router.link(leader);
-            let link = link.ok_or_else(|| Error::unreachable(leader, "its address is unknown"))?;
-            // On the wire, round 0 is that of older nodes.
-            return link
-                .send(router, (self.shard, state.round + 1), request)
-                .map(ResponseReceiver::Remote);
-        }
-        let Some(replica) = router.0.raft.shard(self.shard) else {
-            return Err(Error::not_leader(&format!("shard {}", self.shard), None));
-        };
-        let pending = replica.submit_in(
-            &mut state.sequence,
-            request.command.clone(),
-            request.payloads.clone(),
-        );
-        if let Some(brings) = request.options.brings {
-            router.0.queues.submitted(&replica, brings);
-        }
-        Ok(match request.options.ack {
-            Ack::Applied => ResponseReceiver::Local(pending),
-            Ack::Accepted => ResponseReceiver::Accepted(Box::pin(pending.accepted())),
-        })
-    }
-
-    /// Stops counting a proposal as in flight, because it was answered or its caller dropped it.
-    pub(super) fn completed(&self, position: PipelinePosition) {
-        let mut state = self.lock();
-        if position.round == state.round {
-            state.in_flight -= 1;
-            if state.in_flight == 0 && state.draining {
-                self.all_completed.notify_one();
-            }
-        }
-    }
-
-    /// Puts a proposal that a leader has rejected back into the send queue, in its original order.
-    pub(super) fn requeue(
-        self: &Arc<Self>,
-        router: &Router,
-        position: PipelinePosition,
-        leader: NodeId,
-        request: Request,
-        responder: Responder,
-    ) {
-        router.enter_waiting(usize::MAX);
-        let mut state = self.lock();
-        state.waiting.insert(position.number, QueuedProposal { request, responder });
-        state.last_rejection = Some((leader, Instant::now()));
-        if leader != router.0.node {
-            state.rejected_round = state.rejected_round.max(Some(position.round));
-        }
-        self.start_drain(router, &mut state);
-        drop(state);
-        self.completed(position);
-    }
-
-    fn start_drain(self: &Arc<Self>, router: &Router, state: &mut State) {
-        if state.draining {
+    /// Enables envelopes once the cluster supports them. The catalog's commands need none, because
+    /// they are not pipelined.
+    ///
+    /// A `RaiseLevel` without an envelope must come first in the log. It stops a node that was
+    /// started with an older release, which would otherwise reject each envelope and continue.
+    pub(super) fn raise_level(self: &Arc<Self>, router: &Router) {
+        let level = FeatureLevel::CHECKED_ORDER;
+        if self.is_raising.load(Ordering::Relaxed)
+            || self.shard == ShardId::CATALOG
+            || router.0.catalog.read(|it| it.cluster().is_none_or(|one| one.feature_level < level))
+            || self.is_raising.swap(true, Ordering::Relaxed)
+        {
             return;
         }
-        state.draining = true;
-        router.0.supervisor.spawn("proposal drain", Arc::clone(self).drain(router.clone()));
-    }
-
-    fn start_watcher(self: &Arc<Self>, router: &Router, state: &mut State) {
-        if !state.watched {
-            state.watched = true;
-            router
-                .0
-                .supervisor
-                .spawn("leader watch", Arc::clone(self).watch_leader(router.clone()));
-        }
-    }
-
-    /// Watches for leader changes while proposals are in flight.
-    async fn watch_leader(self: Arc<Self>, router: Router) {
-        let mut busy_at = Instant::now();
-        loop {
-            let mut changes = router.leader_watch(self.shard);
-            let leader = router.leader(self.shard);
-            {
-                let mut state = self.lock();
-                if state.in_flight > 0 {
-                    busy_at = Instant::now();
-                    if leader.is_some() && leader != state.leader {
-                        self.start_drain(&router, &mut state);
-                    }
-                } else if busy_at.elapsed() >= WATCH_IDLE_TIMEOUT {
-                    state.watched = false;
-                    return;
-                }
-            }
-            // A timeout is not an error: the loop checks again.
-            let _ = tokio::time::timeout(WATCH_IDLE_TIMEOUT, changes.changed()).await;
-        }
-    }
-
-    /// Waits for the in-flight proposals, then sends the waiting ones to the current leader.
-    async fn drain(self: Arc<Self>, router: Router) {
-        let mut attempt = 0;
-        let mut waited = None;
-        loop {
-            self.expire(&router);
-            let candidate = router.candidate(self.shard, attempt);
-            match self.next_step(&router, candidate, waited) {
-                DrainStep::Done => return,
-                DrainStep::Wait => {
-                    attempt += 1;
-                    router.wait_for_leader(self.shard).await;
-                }
-                DrainStep::WaitInFlight(former) => {
-                    self.wait_for_former_leader(&router, former).await;
-                    waited = Some((candidate, former));
-                }
-                DrainStep::SendTo(leader) => {
-                    let dequeued = self.send_waiting(&router, leader);
-                    if !dequeued.is_empty() {
-                        let task = drive(Arc::clone(&self), router.clone(), dequeued);
-                        router.0.supervisor.spawn("dequeued proposals", task);
-                    }
-                    return;
-                }
-            }
-        }
-    }
-
-    fn next_step(
-        &self,
-        router: &Router,
-        candidate: Option<NodeId>,
-        waited: Option<Waited>,
-    ) -> DrainStep {
-        let known = router.leader(self.shard);
-        let pause = Duration::from_millis(router.0.options.retry_ms);
-        let mut state = self.lock();
-        let moved = state.in_flight > 0 && known.is_some() && known != state.leader;
-        if state.waiting.is_empty() && !moved {
-            state.draining = false;
-            return DrainStep::Done;
-        }
-        // Proposals to a presumed leader are not abandoned, so no other node may get later ones.
-        let presumed = state.leader.filter(|_| known.is_none() && state.in_flight > 0);
-        let Some(leader) = candidate.map(|it| presumed.unwrap_or(it)) else {
-            return DrainStep::Wait;
-        };
-        let former = state.leader.filter(|_| moved);
-        if state.must_wait((candidate, former), waited) {
-            return DrainStep::WaitInFlight(former);
-        }
-        let just_rejected = state
-            .last_rejection
-            .is_some_and(|(node, when)| node == leader && when.elapsed() < pause);
-        if just_rejected || router.shortfall(self.shard).is_some() {
-            return DrainStep::Wait;
-        }
-        DrainStep::SendTo(leader)
-    }
-
-    /// Waits a limited time for responses to the in-flight proposals, then gives up on the `former`
-    /// leader, if any. Its unanswered proposals are retried only if they are idempotent.
-    async fn wait_for_former_leader(&self, router: &Router, former: Option<NodeId>) {
-        let link = former.and_then(|former| router.known_link(former));
-        let unresponsive_for = link.as_ref().map_or(Duration::ZERO, |link| link.unresponsive_for());
-        if self.wait_in_flight(router.failover_grace().saturating_sub(unresponsive_for)).await {
-            return;
-        }
-        if let Some(link) = link {
-            tracing::debug!(shard = %self.shard, ?former, "abandoning unresponsive leader");
-            link.abandon(self.shard);
-            self.wait_in_flight(router.failover_grace()).await;
-        }
-    }
-
-    /// Waits for all in-flight proposals to complete. Returns `false` on timeout.
-    async fn wait_in_flight(&self, within: Duration) -> bool {
-        let all_completed = async {
-            while self.lock().in_flight > 0 {
-                self.all_completed.notified().await;
-            }
-        };
-        tokio::time::timeout(within, all_completed).await.is_ok()
-    }
-
-    /// Fails the waiting proposals whose deadline has passed, or all of them if the shard has
-    /// halted. Those never sent were not applied.
-    fn expire(&self, router: &Router) {
-        let (now, is_halted) = (Instant::now(), router.halted_error(self.shard).is_some());
-        let mut state = self.lock();
-        let expired: Vec<u64> = state
-            .waiting
-            .iter()
-            .filter(|(_, waiting)| {
-                is_halted
-                    || waiting.request.options.deadline <= now
-                    || waiting.responder.is_closed()
-            })
-            .map(|(number, _)| *number)
-            .collect();
-        for number in expired {
-            let waiting =
-                state.waiting.remove(&number).expect("the key was collected under the same lock");
-            router.leave_waiting();
-            let result =
-                waiting.request.final_result(self.shard, Err(router.no_leader(self.shard)));
-            // The caller may have dropped the receiver.
-            let _ = waiting.responder.send(result);
-        }
-    }
-
-    /// Sends all waiting proposals to `leader`, in order.
-    fn send_waiting(self: &Arc<Self>, router: &Router, leader: NodeId) -> Vec<DequeuedProposal> {
-        let mut state = self.lock();
-        if state.leader != Some(leader) || state.in_flight == 0 {
-            state.round += 1;
-            state.leader = Some(leader);
-            state.in_flight = 0;
-        }
-        (state.draining, state.sequence) = (false, Sequence::default());
-        let waiting = std::mem::take(&mut state.waiting);
-        state.in_flight += waiting.len();
-        let round = state.round;
-        if !waiting.is_empty() {
-            self.start_watcher(router, &mut state);
-        }
-        let dequeued = waiting.into_iter().map(|(number, waiting)| {
-            router.leave_waiting();
-            let QueuedProposal { request, responder } = waiting;
-            let receiver = self.submit(router, &mut state, leader, &request);
-            DequeuedProposal {
-                position: PipelinePosition { number, round },
-                leader,
-                request,
-                responder,
-                receiver,
+        let command = Command::from(partition::Command::RaiseLevel { level }).encode();
+        let deadline = Instant::now() + Duration::from_millis(router.0.options.timeout_ms);
+        let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
+        let request = Request { command, payloads: Vec::new(), options, maybe_applied: false };
+        let raised = ProposalFuture(Arc::clone(self).propose(router, request));
+        let pipeline = Arc::clone(self);
+        router.0.supervisor.spawn("shard level", async move {
+            if raised.await.is_ok_and(|reply| matches!(decode_outcome(&reply), Ok(Ok(_)))) {
+                pipeline.lock().is_checked = true;
+            } else {
+                sleep(RAISE_RETRY).await;
+                pipeline.is_raising.store(false, Ordering::Relaxed);
             }
         });
-        dequeued.collect()
     }
-}
 
-/// Waits for the responses to dequeued proposals, and forwards them to their callers.
-async fn drive(pipeline: Arc<Pipeline>, router: Router, dequeued: Vec<DequeuedProposal>) {
-    let shard = pipeline.shard;
-    let mut in_flight: FuturesUnordered<_> = dequeued
-        .into_iter()
-        .map(|dequeued| async move {
-            let DequeuedProposal { position, leader, request, responder, receiver } = dequeued;
-            let outcome = match receiver {
-                Ok(mut receiver) => poll_fn(|context| receiver.poll(shard, context)).await,
-                Err(error) => Err(error),
-            };
-            (position, leader, request, responder, outcome)
-        })
-        .collect();
-    while let Some((position, leader, mut request, responder, outcome)) = in_flight.next().await {
-        if request.should_retry(&outcome) {
-            if let Err(error) = outcome {
-                router.record_rejection(shard, leader, &error);
-            }
-            pipeline.requeue(&router, position, leader, request, responder);
+    fn not_leader(&self, leader: Option<NodeId>) -> Error {
+        Error::not_leader(&format!("shard {}", self.shard), leader)
+    }
+
+    /// Sends a proposal to the leader, or keeps it for the next round.
+    pub(super) fn propose(
+        self: Arc<Self>,
+        router: &Router,
+        request: Request,
+    ) -> Result<ProposalHandle, Error> {
+        let target = self.target(router);
+        if request.options.routing == Routing::LeaderOnly && target.leader != Some(router.0.node) {
+            return Err(self.not_leader(target.leader));
+        }
+        let (responder, response) = oneshot::channel();
+        let mut state = self.lock();
+        state.next_id += 1;
+        let (id, term, had_waiting) =
+            (state.next_id, target.term, !state.window.waiting.is_empty());
+        let mut proposal = Proposal { id, term, request, responder, shares: [None, None] };
+        let leader = target.leader.filter(|_| target.has_quorum && !state.is_fencing);
+        if let Some(leader) = leader.filter(|_| !had_waiting && state.window.is_round_empty()) {
+            self.begin_round(router, &mut state, &target, leader);
+        }
+        // Under steady load, a round would otherwise never end after the feature level is raised.
+        let is_outdated = !state.window.is_checked && state.is_checked;
+        if state.window.is_open() && state.leader == leader && !is_outdated {
+            self.send(router, &mut state, &target, proposal);
         } else {
-            // The caller may have dropped the receiver.
-            let _ = responder.send(request.final_result(shard, outcome));
-            pipeline.completed(position);
+            let full =
+                || router.throttled("broker.route.waiting_max", router.0.options.waiting_max);
+            proposal.shares[0] = Some(router.0.waiting.try_reserve(1).ok_or_else(full)?);
+            state.window.defer(proposal);
         }
+        if !std::mem::replace(&mut state.has_task, true) {
+            router.0.supervisor.spawn("proposal pipeline", Arc::clone(&self).run(router.clone()));
+        } else if !had_waiting && !state.window.is_open() {
+            self.wake.notify_one();
+        }
+        drop(state);
+        Ok(ProposalHandle { router: router.clone(), pipeline: self, id, response })
+    }
+
+    /// Begins a round with the waiting proposals.
+    fn begin_round(
+        self: &Arc<Self>,
+        router: &Router,
+        state: &mut State,
+        target: &Target,
+        leader: NodeId,
+    ) {
+        state.link.take_if(|link| state.leader != Some(leader) || !link.is_usable(router));
+        if leader != router.0.node && state.link.is_none() {
+            state.link = Link::open(router, self, leader);
+        }
+        (state.leader, state.sequence) = (Some(leader), Sequence::default());
+        let mut waiting = state.window.begin_round(state.is_checked);
+        waiting.values_mut().for_each(|proposal| proposal.shares = [None, None]);
+        for proposal in waiting.into_values() {
+            self.send(router, state, target, proposal);
+        }
+    }
+
+    fn send(
+        self: &Arc<Self>,
+        router: &Router,
+        state: &mut State,
+        target: &Target,
+        mut proposal: Proposal,
+    ) {
+        let State { window, link, sequence, leader, .. } = state;
+        if !window.is_open() {
+            proposal.shares[0] = router.0.waiting.try_reserve(1);
+            return window.defer(proposal);
+        }
+        let request = &proposal.request;
+        if let Some(link) = link.as_ref().filter(|_| request.options.routing == Routing::Forward) {
+            return link.send(router, window, proposal);
+        }
+        let Some(replica) = target.replica.as_ref().filter(|_| *leader == Some(router.0.node))
+        else {
+            return window.resolve(proposal, Err(self.not_leader(None)));
+        };
+        let ((number, command), pipeline) = (window.encode(&request.command), Arc::clone(self));
+        let sequence = if window.is_checked { &mut Sequence::default() } else { sequence };
+        let queued =
+            replica.submit_in(sequence, command, request.payloads.clone(), move |result| {
+                let result = result.map_err(|error| Error::propose(pipeline.shard, &error));
+                pipeline.update(|window| window.complete(number, result.map(|done| done.reply)));
+            });
+        if let Err(error) = queued {
+            return window.resolve(proposal, Err(Error::propose(self.shard, &error)));
+        }
+        if let Some(brings) = request.options.brings {
+            router.0.queues.submitted(replica, brings);
+        }
+        window.record_sent(proposal);
+    }
+
+    /// Ends the round of a stream that has failed.
+    pub(super) fn fail_link(&self, state: &mut State, node: NodeId, reason: &str) {
+        tracing::debug!(shard = %self.shard, %node, reason, "proposal stream closed");
+        state.link = None;
+        state.window.abandon(&Error::outcome_unknown(&format!("node {node}")));
+        if !state.window.waiting.is_empty() {
+            state.window.refusal = Some(Error::unreachable(node, reason));
+        }
+        self.wake.notify_one();
+    }
+
+    async fn run(self: Arc<Self>, router: Router) {
+        let mut backoff = RefusalBackoff::default();
+        loop {
+            let mut leader_watch = router.leader_watch(self.shard);
+            match self.step(&router, &mut backoff) {
+                Step::End => return,
+                Step::Fence { former, leader } => {
+                    self.end_round(&router, former, leader).await;
+                    let mut state = self.lock();
+                    state.window.abandon(&Error::outcome_unknown(&format!("node {former}")));
+                    (state.link, state.is_fencing) = (None, false);
+                }
+                Step::Wait(time) => tokio::select! {
+                    biased;
+                    () = self.wake.notified() => {}
+                    () = leader_watch.changed() => {}
+                    () = sleep(time) => {}
+                },
+            }
+        }
+    }
+
+    fn step(self: &Arc<Self>, router: &Router, backoff: &mut RefusalBackoff) -> Step {
+        let pause = Duration::from_millis(router.0.options.retry_ms);
+        let refusal = {
+            let mut state = self.lock();
+            state.leader.zip(state.window.refusal.take())
+        };
+        if let Some((node, error)) = refusal {
+            router.record_rejection(self.shard, node, &error);
+            backoff.record(node, Instant::now() + pause);
+        }
+        let target = self.target(router);
+        let candidate = target.leader.or_else(|| router.candidate(self.shard, backoff.attempt));
+        let state = &mut *self.lock();
+        self.expire(router, &mut state.window, &target);
+        if let Some(former) = state.leader.filter(|_| !state.window.is_round_empty()) {
+            if let Some(leader) = target.leader.filter(|leader| *leader != former) {
+                state.is_fencing = true;
+                return Step::Fence { former, leader };
+            }
+            if state.link.as_ref().is_some_and(|link| !link.is_usable(router)) {
+                self.fail_link(state, former, "its connection was lost");
+            }
+        } else if state.window.waiting.is_empty() {
+            if state.window.active_at.elapsed() >= CHECK_INTERVAL {
+                state.has_task = false;
+                return Step::End;
+            }
+        } else if let Some(leader) = candidate.filter(|it| backoff.allows(*it))
+            && target.has_quorum
+            && state.window.refusal.is_none()
+        {
+            backoff.is_refused = false;
+            self.begin_round(router, state, &target, leader);
+        }
+        Step::Wait(if state.window.waiting.is_empty() { CHECK_INTERVAL } else { pause })
+    }
+
+    /// Fails the proposals that are overdue, or that can no longer be sent.
+    fn expire(&self, router: &Router, window: &mut Window, target: &Target) {
+        window.expire_sent(router.failover_grace(), || router.outcome_unknown(self.shard));
+        let (now, is_halted) = (Instant::now(), router.halted_error(self.shard).is_some());
+        let leads = |replica: &Shard| {
+            // Without a quorum, a proposal waits for one like any other.
+            if target.has_quorum { replica.accepts_requests() } else { replica.role().leads }
+        };
+        let led_term = target.replica.as_ref().filter(|it| leads(it)).map(|it| it.role().term);
+        let is_open = window.is_open();
+        window.fail_unsent(|Proposal { request, responder, term, .. }| {
+            if is_halted || request.options.deadline <= now || (!is_open && responder.is_closed()) {
+                return Some(router.no_leader(self.shard));
+            }
+            // Such a command may rest on what its leader knew in that term.
+            (request.options.routing == Routing::LeaderOnly && led_term != Some(*term))
+                .then(|| self.not_leader(target.leader.filter(|it| *it != router.0.node)))
+        });
+    }
+
+    /// Learns the outcomes of a round whose leader has changed, as far as it can. The new leader
+    /// tells which commands were applied, but only the former one has their replies.
+    async fn end_round(&self, router: &Router, former: NodeId, leader: NodeId) {
+        let grace = router.failover_grace();
+        let patience = grace * EXPECTED_RESPONSE_FACTOR;
+        let mut is_expected = former == router.0.node;
+        let fence = {
+            let window = &mut self.lock().window;
+            if is_expected {
+                // The local replica only now begins to learn the outcomes from the new leader.
+                window.active_at = Instant::now();
+            }
+            window.fence()
+        };
+        if let Some(fence) = fence {
+            let last = tokio::select! {
+                biased;
+                () = self.round_empty() => return,
+                last = timeout(patience, self.send_fence(router, leader, fence, patience)) => {
+                    last.ok().flatten()
+                }
+                _ = router.successor(self.shard, leader) => None,
+            };
+            if let Some(last) = last {
+                self.lock().window.fenced(last);
+                is_expected = router.0.raft.reachable(former);
+            }
+        }
+        loop {
+            let until = {
+                let window = &self.lock().window;
+                let is_patient = is_expected && window.needs_responses();
+                window.active_at + if is_patient { patience } else { grace }
+            };
+            if until <= Instant::now() || timeout_at(until, self.round_empty()).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    async fn round_empty(&self) {
+        while !self.lock().window.is_round_empty() {
+            self.wake.notified().await;
+        }
+    }
+
+    /// Returns the number of the last command that the shard has applied before the fence.
+    async fn send_fence(
+        &self,
+        router: &Router,
+        leader: NodeId,
+        command: Bytes,
+        within: Duration,
+    ) -> Option<u64> {
+        let reply = if leader == router.0.node {
+            router.0.raft.shard(self.shard)?.submit(command, Vec::new()).await.ok()?.reply
+        } else {
+            let (shard, timeout_ms) = (self.shard.0, u32::try_from(within.as_millis()).ok()?);
+            let request = ProposeRequest { shard, command, timeout_ms, ..Default::default() };
+            router.control_peer(leader)?.propose(request).await.ok()?.into_inner().reply
+        };
+        Skipped::decode(&reply)?.last
     }
 }
 
-impl Router {
-    fn enter_waiting(&self, limit: usize) -> bool {
-        use std::sync::atomic::Ordering::AcqRel;
-        let before = self.0.waiting.fetch_add(1, AcqRel);
-        if before >= limit {
-            self.0.waiting.fetch_sub(1, AcqRel);
-            return false;
-        }
-        true
-    }
-
-    fn leave_waiting(&self) {
-        self.0.waiting.fetch_sub(1, std::sync::atomic::Ordering::AcqRel);
-    }
-
-    fn known_link(&self, node: NodeId) -> Option<Arc<super::Link>> {
-        self.0.links.lock().expect("nothing panics under this lock").get(&node).cloned()
-    }
+/// The next action of a pipeline's task.
+enum Step {
+    End,
+    Wait(Duration),
+    Fence { former: NodeId, leader: NodeId },
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Delays the next round to a node that has refused one.
+#[derive(Default)]
+struct RefusalBackoff {
+    /// The nodes that have refused a round, and the end of their delays.
+    until: BTreeMap<NodeId, Instant>,
+    /// Selects the replica to try while the leader is unknown.
+    attempt: usize,
+    /// Whether `attempt` already counts the current round.
+    is_refused: bool,
+}
 
-    const OLD: Option<NodeId> = Some(NodeId(1));
-    const NEW: Option<NodeId> = Some(NodeId(2));
-
-    #[test]
-    fn a_rejected_round_ends_before_the_same_leader_gets_retries() {
-        let mut state = State { in_flight: 1, round: 3, ..State::default() };
-        assert!(!state.must_wait((OLD, None), Some((OLD, None))));
-        state.rejected_round = Some(3);
-        assert!(state.must_wait((OLD, None), Some((OLD, None))));
-        assert!(!state.must_wait((NEW, OLD), Some((NEW, OLD))), "a new leader begins a new round");
-        state.in_flight = 0;
-        assert!(!state.must_wait((OLD, None), None));
+impl RefusalBackoff {
+    fn record(&mut self, node: NodeId, until: Instant) {
+        self.attempt += usize::from(!std::mem::replace(&mut self.is_refused, true));
+        self.until.insert(node, until);
     }
 
-    #[test]
-    fn a_presumed_leader_is_abandoned_once_another_is_known() {
-        let state = State { in_flight: 1, ..State::default() };
-        assert!(state.must_wait((NEW, OLD), Some((NEW, None))));
+    fn allows(&self, node: NodeId) -> bool {
+        self.until.get(&node).is_none_or(|until| *until <= Instant::now())
     }
 }

@@ -7,7 +7,7 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 
 use super::restore::{self, ShardRestore};
-use super::{Command, Outcome, Reply, encode_outcome, era};
+use super::{Command, Outcome, Reply, Senders, encode_outcome, era};
 use crate::apply::Context;
 use crate::catalog::{self, Catalog, FeatureLevel};
 use crate::effect::Effect;
@@ -38,9 +38,9 @@ pub enum ShardMachine {
     /// The catalog, on shard 0.
     Catalog(Catalog),
     /// The partitions and queues of a data shard.
-    Partitions(Partitions, Queues),
+    Partitions(Partitions, Queues, Senders),
     /// A data shard that is being restored from a backup.
-    Restoring(ShardRestore),
+    Restoring(ShardRestore, Senders),
 }
 
 impl ShardMachine {
@@ -53,13 +53,15 @@ impl ShardMachine {
         Ok(if space.shard == ShardId::CATALOG {
             Self::Catalog(Catalog::load(view, space)?)
         } else if let Some(restoring) = ShardRestore::load(view, space)? {
-            Self::Restoring(restoring)
+            Self::Restoring(restoring, Senders::load(view, space)?)
         } else {
-            Self::Partitions(Partitions::load(view, space)?, Queues::load(view, space)?)
+            let senders = Senders::load(view, space)?;
+            Self::Partitions(Partitions::load(view, space)?, Queues::load(view, space)?, senders)
         })
     }
 
-    /// Applies one committed command and returns its encoded [`Outcome`].
+    /// Applies one committed command and returns its encoded [`Outcome`], or
+    /// [`Skipped`](super::Skipped). Call [`flush`](Self::flush) before `batch` is written.
     ///
     /// Keep passing the same `batch` until it has been written: `view` and `batch` together must
     /// hold the changes of all earlier commands, or replicas diverge. The payload of a rejected or
@@ -76,35 +78,72 @@ impl ShardMachine {
         batch: &mut WriteBatch,
         effects: &mut Effects,
     ) -> Result<Bytes, Error> {
+        let command = match self.senders().map(|it| it.admit(command, stamp.index.0)) {
+            None => command,
+            Some(Ok(command)) => command,
+            Some(Err(skipped)) => return Ok(skipped.encode()),
+        };
+        if matches!(self, Self::Restoring(..)) {
+            // A restore scans all rows, which must not depend on where a replica's batches end.
+            self.flush(batch);
+        }
         let context = Context { view, stamp, payloads, batch, effects: &mut effects.data };
-        let outcome: Outcome = match (self.admit(command), &mut *self) {
+        let outcome = self.execute(context, &mut effects.catalog, command)?;
+        #[cfg(feature = "faults")]
+        crate::fault::check(command, payloads);
+        Ok(encode_outcome(&outcome))
+    }
+
+    /// Adds the rows that are written once for each batch, instead of for each command.
+    pub fn flush(&mut self, batch: &mut WriteBatch) {
+        match self {
+            Self::Catalog(_) => {}
+            Self::Partitions(partitions, _, senders) => senders.flush(partitions.space(), batch),
+            Self::Restoring(restoring, senders) => senders.flush(restoring.space, batch),
+        }
+    }
+
+    pub(super) fn senders(&mut self) -> Option<&mut Senders> {
+        match self {
+            Self::Catalog(_) => None,
+            Self::Partitions(.., senders) | Self::Restoring(_, senders) => Some(senders),
+        }
+    }
+
+    fn execute(
+        &mut self,
+        context: Context<'_>,
+        catalog_effects: &mut Vec<catalog::Effect>,
+        command: &[u8],
+    ) -> Result<Outcome, Error> {
+        Ok(match (self.admit(command), &mut *self) {
             (Err(rejection), _) => Err(rejection),
-            (Ok(Command::Restore(RestoreCommand::QueueEnds { .. })), Self::Restoring(shard)) => {
+            (Ok(Command::Restore(RestoreCommand::QueueEnds { .. })), Self::Restoring(shard, _)) => {
                 Ok(queue_ends(&context, shard.space)?)
             }
             (
                 Ok(Command::Restore(RestoreCommand::QueueEnds { .. })),
-                Self::Partitions(partitions, _),
+                Self::Partitions(partitions, ..),
             ) => Ok(queue_ends(&context, partitions.space())?),
             (Ok(Command::Restore(request)), _) => {
-                restore::apply(self, context, &mut effects.catalog, &request)?.map(Reply::Restored)
+                restore::apply(self, context, catalog_effects, &request)?.map(Reply::Restored)
             }
-            (Ok(Command::Catalog(command)), Self::Catalog(catalog)) => {
-                catalog.apply(stamp, &command, batch, &mut effects.catalog).map(Reply::Catalog)
-            }
-            (Ok(Command::Partition(command)), Self::Partitions(partitions, queues)) => {
+            (Ok(Command::Catalog(command)), Self::Catalog(catalog)) => catalog
+                .apply(context.stamp, &command, context.batch, catalog_effects)
+                .map(Reply::Catalog),
+            (Ok(Command::Partition(command)), Self::Partitions(partitions, queues, _)) => {
                 begin(partitions, queues, context.batch);
                 partitions.apply(queues, context, &command)?.map(Reply::Partition)
             }
-            (Ok(Command::Queue(command)), Self::Partitions(partitions, queues)) => {
+            (Ok(Command::Queue(command)), Self::Partitions(partitions, queues, _)) => {
                 begin(partitions, queues, context.batch);
                 queues.apply(partitions, context, &command)?.map(Reply::Queue)
             }
-            (Ok(Command::Group(command)), Self::Partitions(partitions, queues)) => {
+            (Ok(Command::Group(command)), Self::Partitions(partitions, queues, _)) => {
                 begin(partitions, queues, context.batch);
                 group::apply(partitions.space(), context, &command)?.map(Reply::Group)
             }
-            (Ok(Command::Transaction(command)), Self::Partitions(partitions, queues)) => {
+            (Ok(Command::Transaction(command)), Self::Partitions(partitions, queues, _)) => {
                 begin(partitions, queues, context.batch);
                 transaction::apply(partitions, queues, context, &command)?.map(Reply::Transaction)
             }
@@ -115,7 +154,7 @@ impl ShardMachine {
                     | Command::Group(_)
                     | Command::Transaction(_),
                 ),
-                Self::Restoring(restoring),
+                Self::Restoring(restoring, _),
             ) => Err(Rejection::Restoring(restoring.space.shard)),
             (
                 Ok(
@@ -126,16 +165,13 @@ impl ShardMachine {
                 ),
                 Self::Catalog(catalog),
             ) => Err(Rejection::WrongShard { shard: catalog.space().shard }),
-            (Ok(Command::Catalog(_)), Self::Partitions(partitions, _)) => {
+            (Ok(Command::Catalog(_)), Self::Partitions(partitions, ..)) => {
                 Err(Rejection::WrongShard { shard: partitions.space().shard })
             }
-            (Ok(Command::Catalog(_)), Self::Restoring(restoring)) => {
+            (Ok(Command::Catalog(_)), Self::Restoring(restoring, _)) => {
                 Err(Rejection::WrongShard { shard: restoring.space.shard })
             }
-        };
-        #[cfg(feature = "faults")]
-        crate::fault::check(command, payloads);
-        Ok(encode_outcome(&outcome))
+        })
     }
 
     fn admit(&self, command: &[u8]) -> Result<Command, Rejection> {
@@ -151,8 +187,8 @@ impl ShardMachine {
     pub fn feature_level(&self) -> Option<FeatureLevel> {
         match self {
             Self::Catalog(catalog) => catalog.cluster().map(|cluster| cluster.feature_level),
-            Self::Partitions(partitions, _) => Some(partitions.level()),
-            Self::Restoring(_) => None,
+            Self::Partitions(partitions, ..) => Some(partitions.level()),
+            Self::Restoring(..) => None,
         }
     }
 
@@ -160,23 +196,23 @@ impl ShardMachine {
     pub fn catalog(&self) -> Option<&Catalog> {
         match self {
             Self::Catalog(catalog) => Some(catalog),
-            Self::Partitions(..) | Self::Restoring(_) => None,
+            Self::Partitions(..) | Self::Restoring(..) => None,
         }
     }
 
     /// Returns the partitions, if this is a data shard that is not being restored.
     pub fn partitions(&self) -> Option<&Partitions> {
         match self {
-            Self::Catalog(_) | Self::Restoring(_) => None,
-            Self::Partitions(partitions, _) => Some(partitions),
+            Self::Catalog(_) | Self::Restoring(..) => None,
+            Self::Partitions(partitions, ..) => Some(partitions),
         }
     }
 
     /// Returns the queues among the [partitions](Self::partitions).
     pub fn queues(&self) -> Option<&Queues> {
         match self {
-            Self::Catalog(_) | Self::Restoring(_) => None,
-            Self::Partitions(_, queues) => Some(queues),
+            Self::Catalog(_) | Self::Restoring(..) => None,
+            Self::Partitions(_, queues, _) => Some(queues),
         }
     }
 }

@@ -62,11 +62,13 @@ pub(super) fn apply(
         ShardMachine::Catalog(catalog) => {
             return Ok(catalog.restore(command, batch, catalog_effects));
         }
-        ShardMachine::Partitions(partitions, _) => {
+        ShardMachine::Partitions(partitions, ..) => {
             let space = partitions.space();
             (space, progress(&MergedView::new(view, batch), space)?)
         }
-        ShardMachine::Restoring(restoring) => (restoring.space, Some(restoring.progress.clone())),
+        ShardMachine::Restoring(restoring, _) => {
+            (restoring.space, Some(restoring.progress.clone()))
+        }
     };
     let (step, mut progress) = match Progress::step(current.as_ref(), command) {
         Ok(next) => next,
@@ -107,7 +109,8 @@ pub(super) fn apply(
             transaction::restore::finish(view, batch, space)?;
             let partitions = Partitions::load_with(view, batch, space)?;
             let queues = Queues::load(&MergedView::new(view, batch), space)?;
-            *machine = ShardMachine::Partitions(partitions, queues);
+            let senders = machine.senders().map(std::mem::take).unwrap_or_default();
+            *machine = ShardMachine::Partitions(partitions, queues, senders);
             effects.push(Effect::Restored);
         }
         (Step::AlreadyApplied | Step::StorePart | Step::Complete, _) => {
@@ -117,7 +120,8 @@ pub(super) fn apply(
     batch.put(Family::State, key::restore(space), progress.encode());
     let done = progress.done;
     if !done.finished {
-        *machine = ShardMachine::Restoring(ShardRestore { space, progress });
+        let senders = machine.senders().map(std::mem::take).unwrap_or_default();
+        *machine = ShardMachine::Restoring(ShardRestore { space, progress }, senders);
     }
     Ok(Ok(done))
 }

@@ -1,8 +1,41 @@
-//! Tests of the order of commands.
+//! Tests of the order of commands, and of their wait for a lease.
 
 use futures_util::FutureExt as _;
+use kontiki_storage::id::NodeId;
+use tokio::time::{sleep, timeout};
 
 use super::*;
+use crate::ReadError;
+use crate::tests::pipes::{UNLIMITED, cluster};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_for_a_lapsed_lease() {
+    let nodes = cluster(3).await;
+    let leader = &nodes[0];
+    leader.set_rates(0, 0);
+    sleep(SECOND / 2).await;
+    assert_eq!(leader.shard.quorum_contact(), QuorumContact::Late);
+    let (write, read, ()) = tokio::join!(leader.submit(), leader.shard.read_barrier(), async {
+        sleep(SECOND).await;
+        leader.set_rates(UNLIMITED, UNLIMITED);
+    });
+    assert!(write.is_ok() && read.is_ok(), "{write:?}, {read:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_cut_off_refuses_requests_without_appending_them() {
+    let nodes = cluster(3).await;
+    let leader = &nodes[0];
+    nodes.iter().for_each(|node| node.set_rates(0, 0));
+    sleep(SECOND / 2).await;
+    let last = leader.shard.status().last;
+    let both = async { tokio::join!(leader.submit(), leader.shard.read_barrier()) };
+    let (write, read) = timeout(SECOND * 3, both).await.unwrap();
+    assert_eq!(write, Err(ProposeError::NotLeader { leader: None }));
+    assert_eq!((read, leader.shard.status().last), (Err(ReadError::NoQuorum), last));
+}
 
 #[tokio::test]
 async fn no_command_overtakes_a_refused_one_of_its_sequence() {
@@ -10,7 +43,12 @@ async fn no_command_overtakes_a_refused_one_of_its_sequence() {
     let submitter = Submitter::new(ShardId(1), Admission::new(NodeId(1), &options), &options);
     let progress = Progress::new(ShardId(1));
     progress.role.send_modify(|role| role.leads = true);
-    let submit = |it: &mut Sequence| submitter.submit(&progress, Bytes::new(), Vec::new(), it);
+    let submit = |it: &mut Sequence| {
+        let (sender, receiver) = oneshot::channel();
+        let callback = Box::new(move |outcome| drop(sender.send(outcome)));
+        let queued = submitter.submit(&progress, Bytes::new(), Vec::new(), it, callback);
+        Pending(queued.map(|()| receiver))
+    };
     let mut sequence = Sequence::default();
 
     let proposed = submit(&mut sequence);

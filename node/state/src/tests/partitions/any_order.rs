@@ -181,8 +181,8 @@ fn run(
 
 fn shrink_producer_cache(shard: &mut Shard) {
     match &mut shard.machine {
-        ShardMachine::Partitions(partitions, _) => partitions.set_producers_cached_max(2),
-        ShardMachine::Catalog(_) | ShardMachine::Restoring(_) => {
+        ShardMachine::Partitions(partitions, ..) => partitions.set_producers_cached_max(2),
+        ShardMachine::Catalog(_) | ShardMachine::Restoring(..) => {
             unreachable!("shard 1 is a data shard")
         }
     }

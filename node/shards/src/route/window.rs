@@ -1,0 +1,226 @@
+//! The unfinished proposals of one pipeline, and the rules for their order, without I/O.
+//!
+//! Proposals are sent in *rounds*. A round goes to one leader, and each of its commands names the
+//! previous one, so the shard applies a prefix of the round. The next round begins only when every
+//! proposal of this one is finished or waits to be resent. Its first command names no predecessor,
+//! and once that is applied, the shard skips whatever still arrives from earlier rounds.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_state::shard::Envelope;
+use kontiki_storage::id::ShardId;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::{Request, Retries};
+use crate::budget::Share;
+use crate::error::{Error, Kind};
+
+/// A proposal and its caller.
+pub(super) struct Proposal {
+    /// Increases in the order of the calls.
+    pub(super) id: u64,
+    /// The shard's term at the time of the call.
+    pub(super) term: u64,
+    pub(super) request: Request,
+    pub(super) responder: oneshot::Sender<Result<Bytes, Error>>,
+    /// Its reservations within the limits on waiting or on forwarded proposals.
+    pub(super) shares: [Option<Share>; 2],
+}
+
+impl Proposal {
+    fn is_unsafe(&self) -> bool {
+        self.request.options.retries == Retries::Unsafe
+    }
+
+    fn finish(self, shard: ShardId, result: Result<Bytes, Error>) {
+        drop(self.shares);
+        // The caller may have stopped waiting.
+        let _ = self.responder.send(self.request.final_result(shard, result));
+    }
+}
+
+pub(super) struct Window {
+    shard: ShardId,
+    /// The envelope of the next command.
+    next: Envelope,
+    /// The number of the round's first command.
+    round: u64,
+    /// Whether the round's commands have envelopes.
+    pub(super) is_checked: bool,
+    /// Whether the round takes further proposals.
+    is_open: bool,
+    /// The round's proposals that may have reached the leader, by the number of their command.
+    sent: BTreeMap<u64, Proposal>,
+    /// The sent commands whose leader does not know their outcome, and since when. That usually
+    /// means a leader change, whose fence can still tell.
+    lost: BTreeMap<u64, Instant>,
+    /// The round's other proposals.
+    pub(super) unsent: VecDeque<Proposal>,
+    /// The proposals for the next round, by id.
+    pub(super) waiting: BTreeMap<u64, Proposal>,
+    /// The time of the round's start or last response.
+    pub(super) active_at: Instant,
+    /// The error for which a proposal must be resent.
+    pub(super) refusal: Option<Error>,
+}
+
+impl Window {
+    pub(super) fn new(shard: ShardId, sender: u64) -> Self {
+        Self {
+            shard,
+            next: Envelope { sender, number: 1, predecessor: 0 },
+            round: 0,
+            is_checked: false,
+            is_open: false,
+            sent: BTreeMap::new(),
+            lost: BTreeMap::new(),
+            unsent: VecDeque::new(),
+            waiting: BTreeMap::new(),
+            active_at: Instant::now(),
+            refusal: None,
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    pub(super) fn is_round_empty(&self) -> bool {
+        self.sent.is_empty() && self.unsent.is_empty()
+    }
+
+    /// Whether a lost response would leave a caller with an unknown outcome.
+    pub(super) fn needs_responses(&self) -> bool {
+        self.sent.iter().any(|(number, it)| it.is_unsafe() && !self.lost.contains_key(number))
+    }
+
+    /// Returns the round for a leader's check of commands without envelopes, and otherwise 0.
+    pub(super) fn unchecked_round(&self) -> u64 {
+        if self.is_checked { 0 } else { self.round }
+    }
+
+    /// Begins a round, and returns the proposals with which it must start.
+    pub(super) fn begin_round(&mut self, is_checked: bool) -> BTreeMap<u64, Proposal> {
+        assert!(self.is_round_empty(), "no proposal is resent after a later one");
+        (self.is_open, self.is_checked) = (true, is_checked);
+        (self.round, self.next.predecessor) = (self.next.number, 0);
+        (self.active_at, self.refusal) = (Instant::now(), None);
+        self.lost.clear();
+        std::mem::take(&mut self.waiting)
+    }
+
+    /// Sends nothing more in this round.
+    pub(super) fn close_round(&mut self) {
+        self.is_open = false;
+        self.waiting.extend(self.unsent.drain(..).map(|it| (it.id, it)));
+    }
+
+    /// Keeps a proposal, and therefore all later ones, for the next round.
+    pub(super) fn defer(&mut self, proposal: Proposal) {
+        self.close_round();
+        self.waiting.insert(proposal.id, proposal);
+    }
+
+    /// Takes the next proposal to send, and fails the overdue ones before it.
+    pub(super) fn next_unsent(&mut self, now: Instant) -> Option<Proposal> {
+        loop {
+            let proposal = self.unsent.pop_front()?;
+            if now < proposal.request.options.deadline {
+                return Some(proposal);
+            }
+            let error = Error::leader_timeout(&format!("shard {}", self.shard));
+            proposal.finish(self.shard, Err(error));
+        }
+    }
+
+    /// Returns the number and the bytes with which to send a command next.
+    pub(super) fn encode(&self, command: &Bytes) -> (u64, Bytes) {
+        (self.next.number, if self.is_checked { self.next.wrap(command) } else { command.clone() })
+    }
+
+    /// Records that the result of [`Self::encode`] was sent.
+    pub(super) fn record_sent(&mut self, proposal: Proposal) {
+        self.sent.insert(self.next.number, proposal);
+        self.next.predecessor = self.next.number;
+        self.next.number += 1;
+    }
+
+    /// Handles the response to a command, unless the command was given up.
+    pub(super) fn complete(&mut self, number: u64, result: Result<Bytes, Error>) {
+        let Some(proposal) = self.sent.remove(&number) else { return };
+        self.active_at = Instant::now();
+        let is_lost = result.as_ref().is_err_and(|error| error.kind == Kind::Unknown);
+        if is_lost && self.is_checked && proposal.is_unsafe() {
+            self.lost.insert(number, self.active_at);
+            self.sent.insert(number, proposal);
+        } else {
+            self.resolve(proposal, result);
+        }
+    }
+
+    /// Finishes a proposal, or keeps it for the next round.
+    pub(super) fn resolve(&mut self, mut proposal: Proposal, result: Result<Bytes, Error>) {
+        if proposal.request.should_retry(&result) {
+            self.refusal = self.refusal.take().or(result.err());
+            self.defer(proposal);
+        } else {
+            proposal.finish(self.shard, result);
+        }
+    }
+
+    /// Closes the round, and returns a *fence*: an empty command after which the shard applies no
+    /// command of this round. `None` if there is nothing to fence, or no envelope to do it with.
+    pub(super) fn fence(&mut self) -> Option<Bytes> {
+        self.close_round();
+        let envelope = Envelope { predecessor: 0, ..self.next };
+        self.next.number += 1;
+        (self.is_checked && !self.sent.is_empty()).then(|| envelope.wrap(&[]))
+    }
+
+    /// Handles the reply to the round's only fence: the commands after `last` were not applied.
+    pub(super) fn fenced(&mut self, last: u64) {
+        self.sent.split_off(&(last + 1)).into_values().for_each(|it| self.defer(it));
+    }
+
+    /// Stops waiting for the round's responses. `unknown` is the result of the sent proposals.
+    pub(super) fn abandon(&mut self, unknown: &Error) {
+        self.close_round();
+        for proposal in std::mem::take(&mut self.sent).into_values() {
+            self.resolve(proposal, Err(unknown.clone()));
+        }
+    }
+
+    /// Fails a proposal, unless it is sent or finished.
+    pub(super) fn cancel(&mut self, id: u64, error: Error) {
+        let unsent = || self.unsent.remove(self.unsent.binary_search_by_key(&id, |it| it.id).ok()?);
+        if let Some(proposal) = self.waiting.remove(&id).or_else(unsent) {
+            proposal.finish(self.shard, Err(error));
+        }
+    }
+
+    /// Fails the waiting and unsent proposals for which `error` returns one.
+    pub(super) fn fail_unsent(&mut self, error: impl Fn(&Proposal) -> Option<Error>) {
+        let failed =
+            self.waiting.values().chain(&self.unsent).filter_map(|it| Some((it.id, error(it)?)));
+        Vec::from_iter(failed).into_iter().for_each(|(id, error)| self.cancel(id, error));
+    }
+
+    /// Gives up the sent proposals whose deadline has passed, or that have been lost for `grace`.
+    pub(super) fn expire_sent(&mut self, grace: Duration, unknown: impl Fn() -> Error) {
+        let now = Instant::now();
+        for (number, _) in self.lost.extract_if(.., |_, since| *since + grace <= now) {
+            if let Some(proposal) = self.sent.remove(&number) {
+                proposal.finish(self.shard, Err(unknown()));
+            }
+        }
+        for (_, proposal) in self.sent.extract_if(.., |_, it| it.request.options.deadline <= now) {
+            proposal.finish(self.shard, Err(unknown()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
