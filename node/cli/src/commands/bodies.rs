@@ -13,8 +13,8 @@ use crate::text::{InputEncoding, Line};
 
 /// Maximum number of messages per request.
 const BATCH_MESSAGES_MAX: usize = 500;
-/// Approximate maximum size of the message bodies in one request.
-const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Approximate maximum size of the message bodies in one request: half of a queue's default limit.
+const BATCH_BYTES_MAX: usize = 512 << 10;
 /// Time to wait for another line before sending a partial batch.
 const LINGER: Duration = Duration::from_millis(20);
 

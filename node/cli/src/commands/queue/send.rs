@@ -1,7 +1,7 @@
 //! `kontiki queue send`: sends one message, or each line of standard input.
 
 use clap::Args;
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, codes, v1};
 use serde_json::{Value, json};
 use v1::send_response::Result as SendResult;
 
@@ -66,9 +66,22 @@ pub(super) async fn run(admin: &Admin, mut args: SendArgs, json: bool) -> Result
         })?;
         return print_result(json, &result_text(&result), || result_json(&result));
     }
-    let send_batch = async |messages| {
-        for result in send(admin, &args, messages).await? {
-            report(json, &result_text(&result), || result_json(&result))?;
+    let send_batch = async |messages: Vec<_>| {
+        let (mut rest, mut count_max) = (messages.as_slice(), messages.len());
+        while !rest.is_empty() {
+            let (batch, later) = rest.split_at(count_max.min(rest.len()));
+            match send(admin, &args, batch.to_vec()).await {
+                // The queue's size limit applies to a whole request, of which it stores nothing.
+                Err(error) if error.code == codes::BATCH_TOO_LARGE && batch.len() > 1 => {
+                    count_max = batch.len() / 2;
+                }
+                results => {
+                    for result in results? {
+                        report(json, &result_text(&result), || result_json(&result))?;
+                    }
+                    rest = later;
+                }
+            }
         }
         Ok(())
     };
@@ -80,7 +93,7 @@ async fn send(
     admin: &Admin,
     args: &SendArgs,
     bodies: Vec<(String, Vec<u8>)>,
-) -> Result<Vec<SendResult>, CommandError> {
+) -> Result<Vec<SendResult>, kontiki_client::Error> {
     let messages = bodies.into_iter().map(|(deduplication_id, body)| v1::OutgoingMessage {
         key: args.key.clone().map(Into::into),
         body: body.into(),

@@ -119,6 +119,13 @@ fn input_is_split_as_asked(shell: &Shell) {
     shell.run("$K queue create many; seq 600 | $K publish '' --key many | true");
     shell.run("seq 600 | $K queue send many --input lines | true");
     shell.expect("$K queue purge many", 0, "1200 messages");
+    shell.write("long", &format!("{}\n", "x".repeat(10_000)).repeat(150));
+    shell.run("$K queue create small --set message_bytes_max=35000");
+    for queue in ["many", "small"] {
+        shell.run(&format!("$K queue send {queue} --input lines <long"));
+        shell.run(&format!("$K publish '' --key {queue} <long"));
+        shell.expect(&format!("$K queue purge {queue}"), 0, "300 messages");
+    }
 }
 
 fn dry_runs_and_descriptions_are_clear(shell: &Shell) {
