@@ -15,7 +15,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::{BackupPart, KnownRange};
+use super::{BackupPart, KnownRange, Row};
 
 /// The maximum number of known ranges in one request.
 const KNOWN_RANGES_MAX: usize = 4_096;
@@ -25,6 +25,14 @@ fn key_range(after: &[u8], last: &[u8]) -> KeyRange {
     let all = KeyRange::prefix(&[]);
     let end = if last.is_empty() { all.end.clone() } else { all.after(last).start };
     KeyRange { end, ..if after.is_empty() { all } else { all.after(after) } }
+}
+
+pub(super) fn size_of_rows(rows: &[Row]) -> u64 {
+    rows.iter()
+        .map(|row| {
+            (row.key.len() + row.value.len() + row.payload.as_ref().map_or(0, Bytes::len)) as u64
+        })
+        .sum()
 }
 
 /// Checks that the ranges of a request are few, and follow each other.
@@ -127,6 +135,7 @@ impl PartSender {
             match part {
                 Ok(part) if part.rows.is_empty() => return Ok(Some(())),
                 Ok(part) => {
+                    self.node.raft.yield_to_clients(size_of_rows(&part.rows)).await;
                     if self.parts.send(Ok(part)).await.is_err() {
                         return Ok(None);
                     }

@@ -68,17 +68,20 @@ impl Backups {
         if node == self.node.id {
             return self.read_local(backup, shard, after, known, secrets);
         }
-        let mut peer = self.peer(node)?;
+        let peer = self.node.router.bulk_peer(node);
+        let mut peer = peer.ok_or_else(|| Error::unreachable(node, "address unknown"))?;
         let backup = backup.0.to_vec().into();
         let request = ReadCopyRequest { backup, shard: shard.0, after, known, secrets };
         let response =
             peer.read_copy(request).await.map_err(|status| status_error(node, &status))?;
         let mut stream = response.into_inner();
         let (sender, parts) = mpsc::channel(READ_AHEAD);
+        let raft = self.node.raft.clone();
         kontiki_shards::spawn_for_request(async move {
             loop {
                 let part = match stream.message().await {
                     Ok(Some(CopyPart { failure: None, rows, crc, last, digest, unchanged })) => {
+                        raft.yield_to_clients(parts::size_of_rows(&rows)).await;
                         Ok(BackupPart { rows, crc, last, digest, unchanged })
                     }
                     Ok(Some(CopyPart { failure: Some(failure), .. })) => Err(failure.into()),
