@@ -95,6 +95,7 @@ impl ReadHandler for Services {
                 Request::CopiedBytes(id) => {
                     return Topics::copied_bytes(&reading, PartitionId(id)).await;
                 }
+                Request::CopiedRanges(it) => return Topics::copied_ranges(&reading, &it).await,
                 Request::Receive(receive) => QueueRequest::Receive(receive),
                 Request::AwaitDeliveries { queue, messages, wait_ms } => {
                     QueueRequest::AwaitDeliveries { queue: PartitionId(queue), messages, wait_ms }

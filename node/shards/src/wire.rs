@@ -6,6 +6,7 @@
 
 pub mod call;
 mod isolation;
+mod moves;
 mod queue;
 mod select;
 mod timing;
@@ -18,6 +19,7 @@ use minicbor::{Decode, Encode};
 
 pub use self::call::PeerRequest;
 pub use self::isolation::Isolation;
+pub use self::moves::{DigestQuery, RangeDigest};
 pub use self::queue::{
     Attachment, Consumer, ConsumerEvent, DeliveredMessage, Peek, QueueConsumers, QueueCounts,
     Receive,
@@ -171,6 +173,8 @@ pub enum Request {
     /// The progress of copying a moving partition to the shard.
     #[n(24)]
     CopiedBytes(#[n(0)] u64),
+    #[n(25)]
+    CopiedRanges(#[n(0)] DigestQuery),
 }
 
 /// One part of [`Response::Queues`].
@@ -333,6 +337,9 @@ pub enum Response {
     Replicated(#[n(0)] bool),
     #[n(24)]
     CopiedBytes(#[n(0)] Option<u64>),
+    /// Empty only if the range has no rows.
+    #[n(25)]
+    CopiedRanges(#[n(0)] Vec<RangeDigest>),
 }
 
 /// One partition's part of [`Response::Fetched`].

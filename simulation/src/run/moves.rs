@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_state::catalog::{Catalog, MoveOutcome, Topic};
-use kontiki_state::partition::{PartitionState, Phase};
+use kontiki_state::catalog::{Catalog, MoveOutcome, PartitionMove, Topic};
+use kontiki_state::partition::moves::{Incoming, Stage};
+use kontiki_state::partition::{PartitionState, Phase, read};
 use kontiki_state::shard::ShardMachine;
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::PartitionId;
@@ -14,11 +15,16 @@ use kontiki_storage::{Family, View};
 
 use super::{HEAL_MS, POLL_MS, Run};
 use crate::check::{self, MoveRecord, MovedPartition, PartitionCopy, Violation};
+use crate::cluster::AdminCommand;
 use crate::history::{Ms, PartitionName};
+use crate::profile::Profile;
 use crate::workload::Workload;
 
 /// The longest time for which a move waits for transactions, and delays the next of its shard.
 const TRANSACTIONS_WAIT_MS: Ms = 65_000;
+/// The shortest time between two leadership transfers that interrupt a move.
+const INTERRUPTION_INTERVAL_MS: Ms = 700;
+const INTERRUPTIONS_MAX: usize = 10;
 
 /// The moves that the catalog has shown so far.
 #[derive(Default)]
@@ -27,6 +33,10 @@ pub(super) struct MoveLog {
     read_at: Ms,
     /// The decided moves, by partition, number and start. A restored cluster reuses the first two.
     decided: BTreeMap<(PartitionId, u64, i64), usize>,
+    /// The last seen progress of the copies, by the same key.
+    copies: BTreeMap<(PartitionId, u64, i64), Incoming>,
+    interrupted_at: Ms,
+    interruptions: usize,
 }
 
 /// The state of a shard, as one replica has stored it.
@@ -41,8 +51,8 @@ impl Run {
         self.cluster.params.clients.contains(&Workload::PartitionMover)
     }
 
-    /// Loads the most advanced replica of a shard whose rows are intact.
-    fn stored_shard(&self, shard: u32) -> Option<StoredShard> {
+    /// Returns the rows of the most advanced replica of a shard whose rows are intact.
+    fn newest_view(&self, shard: u32) -> Option<(Arc<dyn View>, Space)> {
         let cluster = &self.cluster;
         let nodes = cluster.running_nodes().filter(|node| !cluster.corrupted.contains(node));
         let brokers = nodes.filter_map(|node| cluster.nodes[&node].broker());
@@ -51,7 +61,11 @@ impl Run {
             let replica = broker.raft().shards().into_iter().find(|it| it.id().0 == shard)?;
             (!replica.is_incomplete()).then(|| (status.applied, replica.view()))
         });
-        let (_, (view, space)) = replicas.max_by_key(|(applied, _)| *applied)?;
+        replicas.max_by_key(|(applied, _)| *applied).map(|(_, view)| view)
+    }
+
+    fn stored_shard(&self, shard: u32) -> Option<StoredShard> {
+        let (view, space) = self.newest_view(shard)?;
         let machine = ShardMachine::load(view.as_ref(), space).ok()?;
         Some(StoredShard { view, space, machine })
     }
@@ -63,18 +77,25 @@ impl Run {
         let from = std::mem::replace(&mut self.moves.read_at, now);
         for topic in stored.machine.catalog().into_iter().flat_map(Catalog::topics) {
             for (&id, last) in &topic.moves {
-                let event = match &last.outcome {
-                    Some(MoveOutcome::Committed) => "partition move committed",
-                    Some(MoveOutcome::Canceled(_)) => "partition move canceled",
-                    None => continue,
+                let (event, cancellation) = match &last.outcome {
+                    Some(MoveOutcome::Committed) => ("partition move committed", None),
+                    Some(MoveOutcome::Canceled(why)) => {
+                        ("partition move canceled", Some(why.clone()))
+                    }
+                    None => {
+                        self.observe_copy(id, last);
+                        continue;
+                    }
                 };
-                let records = &mut self.evidence.moves;
-                let entry = self.moves.decided.entry((id, last.number, last.started_ms));
+                let (records, key) = (&mut self.evidence.moves, (id, last.number, last.started_ms));
+                let has_restarted =
+                    self.moves.copies.remove(&key).is_some_and(|it| it.attempts > 1);
+                let entry = self.moves.decided.entry(key);
                 let index = *entry.or_insert_with(|| {
                     let at = name_of(topic, id);
                     let detail = format!("{}/{}: {last:?}", at.topic, at.partition);
                     self.cluster.record_event(None, event, &detail);
-                    records.push(MoveRecord { at, from, until: now });
+                    records.push(MoveRecord { at, from, until: now, cancellation, has_restarted });
                     records.len() - 1
                 });
                 if !last.is_finished() {
@@ -83,6 +104,40 @@ impl Run {
                 }
             }
         }
+    }
+
+    /// Counts the resumptions of a running copy. In some runs, causes them by changing a leader.
+    fn observe_copy(&mut self, id: PartitionId, last: &PartitionMove) {
+        let Some(copy) = self.incoming(id, last) else { return };
+        let before = self.moves.copies.insert((id, last.number, last.started_ms), copy);
+        if before.is_some_and(|it| it.attempt < copy.attempt) {
+            self.cluster.record_event(None, "partition move resumed", &format!("{id}: {copy:?}"));
+        }
+        let (log, cluster) = (&mut self.moves, &mut self.cluster);
+        let has_transfers =
+            matches!(cluster.params.profile, Profile::Default | Profile::Membership);
+        if !has_transfers
+            || self.nemesis.is_finished()
+            || cluster.operator.is_busy()
+            || cluster.now() < log.interrupted_at + INTERRUPTION_INTERVAL_MS
+            || log.interruptions == INTERRUPTIONS_MAX
+        {
+            return;
+        }
+        (log.interrupted_at, log.interruptions) = (cluster.now(), log.interruptions + 1);
+        let [source, target] = [last.source.0, last.target.0];
+        let shard = [0, source, source, target, source][log.interruptions % 5];
+        let nodes = Vec::from_iter(cluster.running_nodes());
+        let to = nodes[log.interruptions % nodes.len()];
+        cluster.operator.command(AdminCommand::Transfer { shard, to, through: None });
+    }
+
+    /// Returns the progress of a copy on the most advanced replica of its target.
+    fn incoming(&self, id: PartitionId, last: &PartitionMove) -> Option<Incoming> {
+        let (view, space) = self.newest_view(last.target.0)?;
+        let state = read::partition(view.as_ref(), space, id).ok()??;
+        let (number, Stage::Incoming(copy)) = state.move_stage()? else { return None };
+        (number == last.number).then_some(copy)
     }
 
     /// Waits until all moves have finished and left no data behind. Fails the run at once if they

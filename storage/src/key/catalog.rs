@@ -3,11 +3,11 @@
 use bytes::{BufMut as _, Bytes};
 
 use super::{
-    BINDING, CLUSTER, CONFIGS, COUNTERS, EXCHANGE, NODE, PLACEMENT, REFUSED, SUBSCRIPTION, Space,
-    TOPIC, state_key,
+    BINDING, CLUSTER, CONFIGS, COUNTERS, EXCHANGE, MOVE, NODE, PLACEMENT, REFUSED, SUBSCRIPTION,
+    Space, TOPIC, state_key,
 };
 use crate::engine::KeyRange;
-use crate::id::{NodeId, ShardId, SubscriptionId, TopicId};
+use crate::id::{NodeId, PartitionId, ShardId, SubscriptionId, TopicId};
 
 /// Key of the catalog row that holds cluster-wide metadata.
 #[must_use]
@@ -118,6 +118,20 @@ pub fn configs(space: Space, resource: u8, name: &str) -> Bytes {
 #[must_use]
 pub fn all_configs(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, CONFIGS, 0))
+}
+
+/// Key of a partition's last move.
+#[must_use]
+pub fn partition_move(space: Space, partition: PartitionId) -> Bytes {
+    let mut key = state_key(space, MOVE, 8);
+    key.put_u64(partition.0);
+    key.freeze()
+}
+
+/// Key range of all moves of partitions.
+#[must_use]
+pub fn partition_moves(space: Space) -> KeyRange {
+    KeyRange::prefix(&state_key(space, MOVE, 0))
 }
 
 /// Key of a topic name whose creation was refused.

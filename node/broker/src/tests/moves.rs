@@ -1,13 +1,15 @@
 //! Moves of topics' partitions and of queues between shards, with concurrent clients, backups,
 //! deletions and elections.
 
+mod resumption;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kontiki_records::{Compression, Producer};
-use kontiki_state::catalog::{Command, MoveCommand, MoveOutcome, PartitionMove};
+use kontiki_state::catalog::{Catalog, Command, MoveCommand, MoveOutcome, PartitionMove};
 use kontiki_state::settings::Overrides;
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -259,8 +261,15 @@ async fn a_deletion_cancels_a_move_and_leaves_no_row() {
     let moved = Move::begin(&node, "t").await;
     sleep(Duration::from_secs(4)).await;
     assert!(moved.rows_on(moved.target) > 0);
-    node.session.delete_topic("t").await.unwrap();
     let core = node.broker.node();
+    let listed = async {
+        let mut versions = core.catalog.watch();
+        while moved.record().unwrap().outcome.is_none() {
+            versions.changed().await.unwrap();
+        }
+        node.broker.services.topics.unfinished_moves().len()
+    };
+    assert_eq!(tokio::join!(listed, node.session.delete_topic("t")), (1, Ok(())));
     eventually("it is purged", || core.catalog.read(|it| it.is_purged(moved.partition))).await;
     assert_eq!([moved.source, moved.target].map(|shard| moved.rows_on(shard)), [0, 0]);
     sleep(Duration::from_secs(700)).await;
@@ -333,8 +342,27 @@ async fn a_move_survives_the_loss_of_its_sources_leader() {
     let moved = Move::begin(follower, "t").await;
     eventually("the copy has begun", || moved.rows_on(moved.target) > 0).await;
     cluster.cut(leader);
-    let host =
-        if moved.outcome().await == MoveOutcome::Committed { moved.target } else { moved.source };
-    assert_eq!(follower.broker.node().catalog.locate("t", 0).unwrap().shard, host);
+    assert_eq!(moved.outcome().await, MoveOutcome::Committed);
+    assert_eq!(follower.broker.node().catalog.locate("t", 0).unwrap().shard, moved.target);
     assert_eq!(values(follower).await, written);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_does_not_rewrite_its_topics_row_and_leaves_no_row_of_its_own() {
+    let node = Box::pin(node()).await;
+    fill(&node, 1).await;
+    let core = node.broker.node();
+    let stored = || {
+        let (view, space) = core.raft.shard(ShardId::CATALOG).unwrap().view();
+        let loaded = Catalog::load(view.as_ref(), space).unwrap();
+        core.catalog.read(|catalog| assert!(catalog.topics().eq(loaded.topics())));
+        let scan = |range| view.scan(Family::State, range, Order::Forward, ScanLimit::rows(9));
+        (scan(key::topics(space)).unwrap(), scan(key::partition_moves(space)).unwrap().len())
+    };
+    let (before, _) = stored();
+    assert_eq!(Move::begin(&node, "t").await.outcome().await, MoveOutcome::Committed);
+    assert_eq!(stored(), (before, 1));
+    node.session.delete_topic("t").await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(stored(), (Vec::new(), 0));
 }

@@ -308,3 +308,26 @@ async fn new_transactions_wait_while_an_open_one_delays_the_move() {
     let state = node.state("t", 0).unwrap();
     assert_eq!(state.last_stable_offset(), state.log_end_offset);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_moves_beside_overlapping_transactions_of_ten_seconds() {
+    let (node, has_moved) = (node(1, Overrides::default()).await, Cell::new(false));
+    let sink = async |name: &str, delay_seconds| {
+        sleep(Duration::from_secs(delay_seconds)).await;
+        let mut commits = 0;
+        while !has_moved.get() {
+            let identity = begin(&node, name).await;
+            sleep(Duration::from_secs(10)).await;
+            commit(&node, name, identity).await;
+            commits += 1;
+        }
+        commits
+    };
+    let moving = async {
+        sleep(Duration::from_secs(7)).await;
+        move_away(&node, "t").await;
+        has_moved.set(true);
+    };
+    let (a, b, ()) = tokio::join!(Box::pin(sink("a", 0)), Box::pin(sink("b", 5)), Box::pin(moving));
+    assert_eq!(values(&node).await.iter().filter(|it| *it == "a" || *it == "b").count(), a + b);
+}

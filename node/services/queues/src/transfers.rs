@@ -230,7 +230,7 @@ impl TransferState {
             }
             TransferJob::Parked(target, source) => {
                 if let Err(error) = &done {
-                    tracing::debug!(%source, target = %target.0, %error, "messages remain parked");
+                    tracing::debug!(%source, to = %target.0, %error, "messages remain parked");
                 }
                 let split = done.as_ref().is_ok_and(|(step, _)| step.split);
                 let done = done.map(|(step, number)| step.more.then_some(number));

@@ -3,10 +3,13 @@
 //! * `admin`: records, lists and cancels moves; `plan`: chooses the moves of a rebalance
 //! * `leader`: follows the catalog on the shards that this node leads
 //! * `source`: performs a move up to its decision; `copy`: sends the rows; `step`: proposes steps
+//! * `compare`: finds the rows that an earlier attempt has copied; `pace`: yields to clients
 
 mod admin;
+mod compare;
 mod copy;
 pub(crate) mod leader;
+mod pace;
 mod plan;
 mod source;
 mod step;

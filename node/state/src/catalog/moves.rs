@@ -1,7 +1,7 @@
 //! Moves of partitions between shards. The catalog records and decides them; the shards' leaders
 //! [perform](crate::partition::moves) them.
 
-use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
 
 use crate::catalog::{Catalog, Topic};
@@ -129,7 +129,27 @@ pub enum MoveCommand {
     },
 }
 
+/// A move that overrides its topic's row until that is written again. The topic's row grows with
+/// its partitions, so writing it for each step would make a rebalance quadratic.
+#[derive(Encode, Decode)]
+pub(super) struct MoveRow {
+    #[cbor(n(0), with = "crate::codec::id")]
+    pub topic: TopicId,
+    #[cbor(n(1), with = "crate::codec::id")]
+    pub partition: PartitionId,
+    #[n(2)]
+    pub last: PartitionMove,
+}
+
 impl Topic {
+    /// Records a partition's last move, and places the partition on that move's host.
+    pub(super) fn set_move(&mut self, MoveRow { partition, last, .. }: MoveRow) {
+        if let Some(placement) = self.partitions.iter_mut().find(|it| it.partition == partition) {
+            placement.shard = last.host();
+        }
+        self.moves.insert(partition, last);
+    }
+
     /// Cancels the undecided moves of the topic's partitions.
     pub(super) fn cancel_moves(&mut self, reason: &str) {
         for one in self.moves.values_mut() {

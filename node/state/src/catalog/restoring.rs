@@ -14,6 +14,7 @@ use minicbor::Decode;
 
 use super::configs::ConfigRow;
 use super::exchange::{Binding, BindingId, Exchange};
+use super::moves::MoveRow;
 use super::state::Counters;
 use super::{Catalog, Cluster, Parameter, ParameterKey, Subscription, Topic, schemas};
 use crate::codec;
@@ -101,8 +102,8 @@ impl BackupCatalog {
         ];
         let [topics, exchanges, bindings, subscriptions, parameters, registry] = &ranges;
         let (counters, cluster) = (key::counters(space), key::cluster(space));
-        let configs = key::all_configs(space);
-        let mut contents = Self::default();
+        let (configs, moves) = (key::all_configs(space), key::partition_moves(space));
+        let (mut contents, mut move_rows) = (Self::default(), Vec::<MoveRow>::new());
         for RestoredRow { key: stripped, value, .. } in rows {
             let full_key = key::with_space(space, stripped);
             let is_duplicate = if full_key == counters {
@@ -127,6 +128,9 @@ impl BackupCatalog {
             } else if registry.contains(&full_key) {
                 let row: schemas::Row = decode("schema", value)?;
                 contents.schemas.insert(row.key(space), row).is_some()
+            } else if moves.contains(&full_key) {
+                move_rows.push(decode("move", value)?);
+                false
             } else if configs.contains(&full_key) {
                 contents.configs.push(decode("configs", value)?);
                 false
@@ -136,6 +140,10 @@ impl BackupCatalog {
             if is_duplicate {
                 return Err(invalid_row("duplicated"));
             }
+        }
+        for row in move_rows {
+            let topic = contents.topics.get_mut(&row.topic);
+            topic.ok_or_else(|| invalid_row("a move without a topic"))?.set_move(row);
         }
         if contents.is_consistent() {
             Ok(contents)

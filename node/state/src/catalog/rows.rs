@@ -1,6 +1,7 @@
 //! Loads and writes the catalog's rows. One function applies each change to both memory and the
 //! write batch, so that the two cannot diverge.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,10 +15,11 @@ use super::access::{Access, Role, RuleRow, User};
 use super::changes::TopicChanges;
 use super::client_quota::{ClientQuota, QuotaEntity};
 use super::exchange::{Binding, BindingId, Exchange};
+use super::moves::MoveRow;
 use super::parameter::{Component, Parameter, ParameterKey};
 use super::restoring::RestoreState;
 use super::routes::RoutingChange;
-use super::{Catalog, Cluster, Node, Placement, Subscription, Topic, schemas};
+use super::{Catalog, Cluster, FeatureLevel, Node, Placement, Subscription, Topic, schemas};
 use crate::codec;
 
 pub(super) const VERSION: u8 = 1;
@@ -52,10 +54,7 @@ impl Catalog {
             catalog.placements.insert(placement.shard, placement);
             Ok(())
         })?;
-        for_each_row(view, key::topics(space), |row| {
-            catalog.insert_topic(decode(space, "topic", row)?);
-            Ok(())
-        })?;
+        catalog.load_topics(view)?;
         for_each_row(view, key::exchanges(space), |row| {
             catalog.routes.insert_exchange(Arc::new(decode(space, "exchange", row)?));
             Ok(())
@@ -88,6 +87,21 @@ impl Catalog {
         catalog.restoring = RestoreState::load(view, space)?;
         *catalog.topic_changes = TopicChanges::after(catalog.counters.version);
         Ok(catalog)
+    }
+
+    fn load_topics(&mut self, view: &dyn View) -> Result<(), Error> {
+        let (space, mut moves) = (self.space, BTreeMap::<TopicId, Vec<MoveRow>>::new());
+        for_each_row(view, key::partition_moves(space), |row| {
+            let row: MoveRow = decode(space, "move", row)?;
+            moves.entry(row.topic).or_default().push(row);
+            Ok(())
+        })?;
+        for_each_row(view, key::topics(space), |row| {
+            let mut topic: Topic = decode(space, "topic", row)?;
+            moves.remove(&topic.topic).into_iter().flatten().for_each(|it| topic.set_move(it));
+            self.insert_topic(topic);
+            Ok(())
+        })
     }
 
     pub(super) fn put_schema_row(&mut self, row: schemas::Row, batch: &mut WriteBatch) {
@@ -213,6 +227,30 @@ impl Catalog {
     pub(super) fn put_topic(&mut self, topic: Topic, batch: &mut WriteBatch) {
         let row_key = key::topic(self.space, topic.topic);
         batch.put(Family::State, row_key, codec::encode(VERSION, &topic));
+        self.delete_move_rows(topic.topic, batch);
+        self.replace_topic(topic);
+    }
+
+    /// Stores the last move of an existing partition.
+    pub(super) fn put_move(&mut self, row: MoveRow, batch: &mut WriteBatch) {
+        let mut topic = self.topic(row.topic).expect("the partition is indexed").clone();
+        if self.cluster().is_none_or(|it| it.feature_level < FeatureLevel::RESUMABLE_MOVES) {
+            topic.set_move(row);
+            return self.put_topic(topic, batch);
+        }
+        let row_key = key::partition_move(self.space, row.partition);
+        batch.put(Family::State, row_key, codec::encode(VERSION, &row));
+        topic.set_move(row);
+        self.replace_topic(topic);
+    }
+
+    fn delete_move_rows(&self, topic: TopicId, batch: &mut WriteBatch) {
+        for partition in self.topic(topic).into_iter().flat_map(|topic| topic.moves.keys()) {
+            batch.delete(Family::State, key::partition_move(self.space, *partition));
+        }
+    }
+
+    fn replace_topic(&mut self, topic: Topic) {
         self.topic_changes.record(self.counters.version, topic.topic);
         if topic.queue.is_none() {
             self.topic_changes.record_stream(self.counters.version);
@@ -224,6 +262,7 @@ impl Catalog {
 
     pub(super) fn remove_topic(&mut self, topic: TopicId, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::topic(self.space, topic));
+        self.delete_move_rows(topic, batch);
         self.topic_changes.record(self.counters.version, topic);
         let previous = self.take_topic(topic);
         assert!(previous.is_some(), "the topic to remove does not exist");

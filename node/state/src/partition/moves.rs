@@ -4,7 +4,7 @@
 //! and later follows the decision. `docs/internals/moves.md` describes the protocol.
 
 use bytes::Bytes;
-use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
+use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, range};
@@ -70,7 +70,7 @@ pub struct Incoming {
     /// The source's log index of [`Step::Begin`]. It fences the steps of earlier leaders.
     #[n(0)]
     pub attempt: u64,
-    /// The number of attempts so far.
+    /// The number of attempts that began with an empty copy.
     #[n(1)]
     pub attempts: u32,
     /// Set while batches of an earlier attempt remain, at or above this offset.
@@ -90,7 +90,8 @@ pub struct Incoming {
 /// A step of a move. Each can be repeated.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Step {
-    /// Source: starts an attempt to copy the partition.
+    /// Source: starts an attempt to copy the partition, or undoes `Quiesce`. From
+    /// [`FeatureLevel::RESUMABLE_MOVES`], it also accepts a sealed partition, which stays sealed.
     #[n(0)]
     Begin,
     /// Target: starts the attempt, and removes the rows of earlier ones. Replies like a deletion,
@@ -135,6 +136,20 @@ pub enum Step {
     /// Treats a marker as a deleted partition, after its topic is deleted.
     #[n(7)]
     Forget,
+    /// Target: like `Open`, but keeps the rows of earlier attempts, which the proposer must compare
+    /// with its own. A prepared copy stays frozen, and the reply says so.
+    #[n(8)]
+    Resume {
+        /// See [`Incoming::attempt`].
+        #[n(0)]
+        attempt: u64,
+        /// The source's feature level.
+        #[n(1)]
+        level: FeatureLevel,
+        /// Maximum number of batches to remove, if an `Open` is unfinished.
+        #[n(2)]
+        limit: u32,
+    },
 }
 
 /// The arguments of [`Step::Copy`]. Keys omit their [`Space`].
@@ -256,7 +271,13 @@ pub fn digest(
             rows.extend(view.scan(Family::State, rest, Order::Reverse, limit)?);
         }
     }
+    Ok(digest_rows(space, &rows))
+}
+
+/// Hashes rows, regardless of their shard and of the locations of their payloads.
+#[must_use]
+pub fn digest_rows(space: Space, rows: &[Row]) -> Vec<u8> {
     let keys: Vec<Bytes> = rows.iter().map(|(it, _)| it.slice_ref(key::strip_space(it))).collect();
     let values = rows.iter().map(|(_, value)| value);
-    Ok(range::backup_digest(space, keys.iter().zip(values)).to_vec())
+    range::backup_digest(space, keys.iter().zip(values)).to_vec()
 }

@@ -89,6 +89,13 @@ pub enum Reply {
     /// The reply to `AppendMirrored`, whether or not it took effect.
     #[n(12)]
     Mirrored(#[n(0)] MirrorReply),
+    /// An earlier attempt of a move has completed the target's copy.
+    #[n(13)]
+    MovePrepared {
+        /// The epoch base of that copy.
+        #[n(0)]
+        epoch_base: u64,
+    },
 }
 
 /// The offset and time at which a batch was appended.

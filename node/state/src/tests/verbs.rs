@@ -122,6 +122,7 @@ fn format_outcome(outcome: shard::Outcome) -> Vec<String> {
         | Reply::Draining
         | Reply::Compacted { .. }
         | Reply::MoveStep { .. }
+        | Reply::MovePrepared { .. }
         | Reply::Mirrored(_)
         | Reply::LevelRaised { .. } => format!("{reply:?}"),
     }]

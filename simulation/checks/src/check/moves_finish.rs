@@ -12,7 +12,8 @@ use crate::history::{Ms, PartitionName};
 pub const MOVES_FINISH: Check = Check {
     name: "moves_finish",
     guarantee: "within a time limit after the last fault, every move of a partition has finished, \
-                the shard that the catalog names has a live copy, and no other shard has its data",
+                the shard that the catalog names has a live copy, and no other shard has its data; \
+                no election restarts or cancels a move",
     run,
 };
 
@@ -25,7 +26,21 @@ pub struct MoveRecord {
     pub from: Ms,
     /// A time by which the surviving copy was open.
     pub until: Ms,
+    /// The reason, if the move was canceled.
+    pub cancellation: Option<String>,
+    /// Whether the target was seen to have discarded a copy and begun another.
+    pub has_restarted: bool,
 }
+
+/// Parts of the reasons with which a shard refuses a wrongly resumed copy. The move is then
+/// canceled, which hides the bug from all other checks.
+const RESUMPTION_FAILURES: [&str; 5] = [
+    "the copy differs",
+    "a part of the copy is missing",
+    "a copied row is invalid",
+    "the attempt is outdated",
+    "the leader changed during the switch",
+];
 
 /// The final state of a partition that has had a move.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +68,13 @@ pub enum PartitionCopy {
 }
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
+    for record in &evidence.moves {
+        let reason = record.cancellation.as_deref().unwrap_or_default();
+        if record.has_restarted || RESUMPTION_FAILURES.iter().any(|it| reason.contains(it)) {
+            let text = format!("a move has lost its progress: {record:?}");
+            return Err(violation(MOVES_FINISH.name, text, record.from, &[]));
+        }
+    }
     for MovedPartition { name, unfinished, placement, copies } in &evidence.end.moved {
         let live = placement.map(|(shard, epoch_base)| (shard, PartitionCopy::Live { epoch_base }));
         let expected = BTreeMap::from_iter(live);
@@ -94,6 +116,19 @@ mod tests {
         assert!(!passes(|it| it.copies.extend([(2, rows())])));
         assert!(!passes(|it| it.placement = Some((1, 9))));
         assert!(!passes(|it| it.placement = Some((2, 0))));
+    }
+
+    #[test]
+    fn a_move_keeps_its_progress() {
+        let passes = |reason: Option<&str>, has_restarted| {
+            let (mut evidence, cancellation) = (Evidence::default(), reason.map(str::to_owned));
+            let at = PartitionName { topic: "t".to_owned(), partition: 0 };
+            evidence.moves.push(MoveRecord { at, from: 1, until: 2, cancellation, has_restarted });
+            run(&evidence).is_ok()
+        };
+        assert!(passes(None, false) && passes(Some("an operator requested it"), false));
+        assert!(!passes(None, true));
+        assert!(!passes(Some("partition 1 on shard 2: the copy differs from the source"), false));
     }
 
     #[test]

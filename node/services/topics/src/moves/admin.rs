@@ -113,10 +113,10 @@ impl MoveReport {
         matches!(&self.state, MoveState::Canceled(reason) if reason == OPERATOR_REASON)
     }
 
-    /// Describes the next move of a partition, unless its topic is deleted.
+    /// Describes the next move of a partition, unless its topic is purged.
     fn planned(catalog: &Catalog, id: PartitionId, target: ShardId) -> Option<Self> {
         let at = catalog.partition(id)?;
-        let topic = catalog.topic(at.topic).filter(|topic| topic.is_active())?;
+        let topic = catalog.topic(at.topic)?;
         Some(Self {
             topic: topic.name.clone(),
             partition: at.index,

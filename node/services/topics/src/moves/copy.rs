@@ -1,4 +1,5 @@
-//! Sends the rows of a moving partition to its target: first all of them, then the changed ones.
+//! Sends the rows of a moving partition to its target: first those that it lacks, then the changed
+//! ones.
 //!
 //! Memory: one command, and the [tracked keys](Tracking).
 
@@ -6,73 +7,59 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::leader_read::{ReadAhead, ReadContext};
 use kontiki_shards::moves::{ChangedKeys, Tracking};
+use kontiki_shards::wire::DigestQuery;
 use kontiki_shards::{Error, Routing};
 use kontiki_state::partition::moves::{ChangedRow, Changes, ClearedRange, Step};
 use kontiki_state::partition::{PartitionState, decode_batch};
 use kontiki_storage::Family;
 use kontiki_storage::blocking;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
-use kontiki_storage::id::{SegmentId, ShardId};
+use kontiki_storage::id::{Offset, SegmentId, ShardId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use tokio::time::Instant;
 
-use super::source::conflict;
+use super::compare::{self, copied_size, payload_of};
+use super::pace::{COMMAND_BYTES_MAX, Pace, Pass, too_busy};
 use super::step::Steps;
 
-/// The size of a command of the first pass. It is small, because the writes of other partitions
-/// wait behind it.
-const SCAN_BYTES: usize = 256 << 10;
-/// The size of a command with changed rows, which must outpace the partition's writers.
-const CHANGES_BYTES: usize = 2 << 20;
+/// Maximum number of outdated ranges that one command removes from the target.
+const OUTDATED_RANGES_MAX: usize = 64;
 /// Maximum number of rows or ranges in a command.
 const ROWS_MAX: usize = 2_048;
 /// The first pass sends the changed rows whenever their keys use this much memory.
 const TRACKED_BYTES: usize = 256 << 10;
 
-/// Without a configured rate, the first pass waits this many times as long as each command took.
-/// It thus leaves most of the disks and cores to clients, and slows down when they are busy.
-const IDLE_FACTOR: u32 = 3;
-/// A command that has waited for an election says nothing about the load.
-const IDLE_MAX: Duration = Duration::from_millis(500);
-
-/// The copy is given up after this many passes in a row that each take longer than the previous one
-/// and than [`LONG_PASS`]. It would otherwise fill the target's disks without ever catching up.
+/// The copy is given up after this many passes in a row that each are larger than the previous one
+/// and longer than [`LONG_PASS`]. It would otherwise fill the target's disks, and never catch up.
 const GROWING_PASSES_MAX: u32 = 5;
 const LONG_PASS: Duration = Duration::from_secs(2);
 
-/// Returns the reason for canceling the move of a partition whose writers outpace the copy.
-pub(super) fn too_busy() -> Error {
-    conflict("the partition changes faster than it can be copied: move it at a lower load")
-}
-
-/// Returns the time from the start of a command of the first pass to the start of the next.
-fn interval(bytes: usize, took: Duration, bytes_per_second: u64) -> Duration {
-    match bytes_per_second {
-        0 => took + (took * IDLE_FACTOR).min(IDLE_MAX),
-        rate => Duration::from_secs_f64(bytes as f64 / rate as f64),
-    }
-}
-
 /// One attempt to copy a partition.
 pub(super) struct Copier<'a> {
-    steps: Steps<'a>,
+    pub steps: Steps<'a>,
+    /// The duration of the slowest recent command.
+    pub slowest: Duration,
     reading: ReadContext<'a>,
     target: ShardId,
     space: Space,
     tracking: Tracking,
     /// The rows that the first pass has not read yet. Their changes need not be sent.
     unread: VecDeque<KeyRange>,
+    /// Further such rows, of which the target may have any version from an earlier attempt.
+    uncompared: VecDeque<KeyRange>,
     /// The next command, with its payloads and size.
     changes: Changes,
     payloads: Vec<Bytes>,
     bytes: usize,
     /// The number of rows in the last command, so that scans do not read many more.
     sent_rows: usize,
-    /// The duration of the last pass, and the number of long passes in a row that each took longer.
-    trend: (Duration, u32),
+    /// The commands of the last pass, and the number of growing passes in a row.
+    trend: (u64, u32),
+    /// Whether a command has waited for an outage of the target since changes were last taken.
+    has_stalled: bool,
 }
 
 impl<'a> Copier<'a> {
@@ -82,105 +69,155 @@ impl<'a> Copier<'a> {
         (target, attempt): (ShardId, u64),
         tracking: Tracking,
         state: &PartitionState,
+        is_resumed: bool,
     ) -> Self {
         let space = reading.replica.view().1;
-        let mut unread: VecDeque<_> = key::partition_ranges(space, steps.partition).collect();
+        let mut all: VecDeque<_> = key::partition_ranges(space, steps.partition).collect();
+        // The target may still have batches that the source has deleted.
+        let first = if is_resumed { Offset(0) } else { state.first_base_offset };
         // Later batches count as changes, so that the rate limit does not apply to them.
-        unread[0] =
-            key::batches(space, steps.partition, state.first_base_offset, state.log_end_offset);
+        all[0] = key::batches(space, steps.partition, first, state.log_end_offset);
+        let (unread, uncompared) =
+            if is_resumed { (VecDeque::new(), all) } else { (all, VecDeque::new()) };
         let changes = Changes { attempt, ..Changes::default() };
         let (payloads, bytes) = (Vec::new(), 0);
         Self {
             steps,
+            slowest: Duration::ZERO,
             reading,
             target,
             space,
             tracking,
             unread,
+            uncompared,
             changes,
             payloads,
             bytes,
             sent_rows: 0,
-            trend: (Duration::ZERO, 0),
+            trend: (0, 0),
+            has_stalled: false,
         }
     }
 
-    /// Returns the number of commands that were sent.
-    pub(super) fn sequence(&self) -> u64 {
-        self.changes.sequence
+    /// Returns the attempt, and the number of commands that it has sent.
+    pub(super) fn position(&self) -> (u64, u64) {
+        (self.changes.attempt, self.changes.sequence)
     }
 
-    /// Sends all rows, at the configured rate.
-    pub(super) async fn send_all(&mut self) -> Result<(), Error> {
-        let rate = self.reading.node.copy_bytes_per_second;
-        while !self.unread.is_empty() {
+    /// Sends all rows that the target lacks; without a `pace`, as fast as possible.
+    pub(super) async fn send_all(&mut self, mut pace: Option<Pace>) -> Result<(), Error> {
+        let node = self.reading.node;
+        while !self.unread.is_empty() || !self.uncompared.is_empty() {
+            if self.unread.is_empty() {
+                self.compare().await?;
+            }
             let started = Instant::now();
-            self.read_unread().await?;
+            self.read_unread(pace.as_ref().map_or(COMMAND_BYTES_MAX, |it| it.command_bytes))
+                .await?;
             let bytes = self.bytes;
             self.send().await?;
-            let next = started + interval(bytes, started.elapsed(), rate);
+            let interval =
+                pace.as_mut().filter(|_| bytes > 0).map(|it| it.interval(bytes, started.elapsed()));
             if self.tracking.bytes() >= TRACKED_BYTES {
                 self.send_changes(false).await?;
             }
-            if rate > 0 || !self.unread.is_empty() {
-                tokio::time::sleep_until(next).await;
+            if let Some(interval) = interval
+                && (node.copy_bytes_per_second > 0 || !self.unread.is_empty())
+            {
+                node.raft.yield_to_clients(bytes as u64).await;
+                tokio::time::sleep_until(started + interval).await;
             }
         }
         Ok(())
     }
 
-    /// Fills the next command with unread rows.
-    async fn read_unread(&mut self) -> Result<(), Error> {
+    /// Compares the next rows with the target's. The ranges that differ become unread, and the next
+    /// command clears them. No digest is kept for later, because a command could outdate it.
+    async fn compare(&mut self) -> Result<(), Error> {
+        let Some(range) = self.uncompared.pop_front().filter(|it| !it.is_empty()) else {
+            return Ok(());
+        };
+        let (ClearedRange { start, end }, (attempt, sequence)) =
+            (without_space(&range), self.position());
+        let query =
+            DigestQuery { partition: self.steps.partition.0, attempt, sequence, start, end };
+        let digests = self.steps.digests(self.target, query).await?;
+        if digests.is_empty() {
+            self.unread.push_back(range);
+            return Ok(());
+        }
+        let found = self.reading.read_rows(|view, _| {
+            let (source, range) = ((view, self.space), range.clone());
+            blocking::run(|| compare::differences(source, range, &digests, OUTDATED_RANGES_MAX))
+        });
+        let (different, rest) = self.reading.check_corruption(found).await?;
+        self.changes.cleared.extend(different.iter().map(without_space));
+        self.unread.extend(different);
+        self.uncompared.push_front(rest);
+        // A local target responds without suspending this task.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// Fills the next command with about `bytes_max` of unread rows.
+    async fn read_unread(&mut self, bytes_max: usize) -> Result<(), Error> {
         let _pin = self.reading.node.payloads.pin();
-        while let Some(range) = self.unread.front().cloned().filter(|_| !self.is_full(SCAN_BYTES)) {
-            let limit = ScanLimit { rows: (2 * self.sent_rows).clamp(16, 256), bytes: SCAN_BYTES };
+        while let Some(range) = self.unread.front().cloned().filter(|_| !self.is_full(bytes_max)) {
+            let rows = (2 * self.sent_rows).clamp(16, 256).min(ROWS_MAX - self.changes.rows.len());
+            let limit = ScanLimit { rows, bytes: bytes_max };
             let rows = self.reading.read_rows(|view, _| {
                 blocking::run(|| view.scan(Family::State, range.clone(), Order::Forward, limit))
             });
-            let rows = self.reading.check_corruption(rows).await?;
-            if rows.is_empty() {
-                self.unread.pop_front();
+            let (mut rows, mut bytes) = (self.reading.check_corruption(rows).await?, self.bytes);
+            let last = rows.iter().position(|row| {
+                bytes += copied_size(row);
+                bytes >= bytes_max
+            });
+            rows.truncate(last.map_or(usize::MAX, |last| last + 1));
+            match rows.last().map(|(last, _)| range.after(last)).filter(|it| !it.is_empty()) {
+                Some(rest) => self.unread[0] = rest,
+                None => drop(self.unread.pop_front()),
             }
+            let mut ahead = ReadAhead::new(&Vec::from_iter(rows.iter().filter_map(payload_of)));
             for (row_key, value) in rows {
-                if self.is_full(SCAN_BYTES) {
-                    return Ok(());
-                }
-                self.unread[0] = range.after(&row_key);
-                self.add(row_key, Some(value)).await?;
+                self.add(row_key, Some(value), &mut ahead).await?;
             }
-            self.unread.retain(|range| !range.is_empty());
         }
         Ok(())
     }
 
     /// Sends the rows that have changed since the last call.
-    pub(super) async fn send_changes(&mut self, is_sealed: bool) -> Result<(), Error> {
-        let started = Instant::now();
-        let ChangedKeys { cleared, keys, .. } =
-            self.tracking.take(is_sealed).ok_or_else(too_busy)?;
+    pub(super) async fn send_changes(&mut self, is_sealed: bool) -> Result<Pass, Error> {
+        let (started, earlier) = (Instant::now(), self.changes.sequence);
+        let has_stalled = std::mem::take(&mut self.has_stalled);
+        let Some(ChangedKeys { cleared, keys, .. }) = self.tracking.take(is_sealed) else {
+            // The next attempt needs no tracked keys.
+            let outage = Error::leader_timeout(&format!("shard {}", self.target));
+            return Err(if has_stalled { outage } else { too_busy() });
+        };
         for range in cleared.into_iter().filter(|range| !range.is_empty()) {
             if self.changes.cleared.len() == ROWS_MAX {
                 self.send().await?;
             }
-            let [start, end] = [range.start, range.end].map(|it| key::strip_space(&it).to_vec());
-            self.changes.cleared.push(ClearedRange { start, end });
+            self.changes.cleared.push(without_space(&range));
         }
         for row_key in keys {
-            if self.unread.iter().any(|range| range.contains(&row_key)) {
+            if self.unread.iter().chain(&self.uncompared).any(|range| range.contains(&row_key)) {
                 continue;
             }
-            if self.is_full(CHANGES_BYTES) {
+            if self.is_full(COMMAND_BYTES_MAX) {
                 self.send().await?;
             }
             let _pin = key::owns_payload(&row_key).then(|| self.reading.node.payloads.pin());
             let value = self.reading.read_rows(|view, _| view.get(Family::State, &row_key));
             let value = self.reading.check_corruption(value).await?;
-            self.add(row_key, value).await?;
+            self.add(row_key, value, &mut ReadAhead::default()).await?;
         }
         self.send().await?;
-        let (took, (before, count)) = (started.elapsed(), self.trend);
-        self.trend = (took, if took > before.max(LONG_PASS) { count + 1 } else { 0 });
-        if self.trend.1 == GROWING_PASSES_MAX { Err(too_busy()) } else { Ok(()) }
+        let pass = Pass { took: started.elapsed(), commands: self.changes.sequence - earlier };
+        let has_grown = pass.commands > self.trend.0 && pass.took > LONG_PASS;
+        self.trend = (pass.commands, if has_grown { self.trend.1 + 1 } else { 0 });
+        if self.trend.1 == GROWING_PASSES_MAX { Err(too_busy()) } else { Ok(pass) }
     }
 
     fn is_full(&self, bytes_max: usize) -> bool {
@@ -188,14 +225,19 @@ impl<'a> Copier<'a> {
     }
 
     /// Adds a row to the next command. The caller has pinned the payloads.
-    async fn add(&mut self, row_key: Bytes, mut value: Option<Bytes>) -> Result<(), Error> {
+    async fn add(
+        &mut self,
+        row_key: Bytes,
+        mut value: Option<Bytes>,
+        ahead: &mut ReadAhead,
+    ) -> Result<(), Error> {
         if let Some(stored) = value.take_if(|_| key::owns_payload(&row_key)) {
             let batch = decode_batch(self.space.shard, &(row_key.clone(), stored));
             let mut row = self.reading.check_corruption(batch).await?.row;
             self.reading.deadline = self.reading.node.default_deadline();
             let payload = match &row.payload {
                 PayloadRef::Inline(bytes) => bytes.clone(),
-                PayloadRef::Stored(location) => self.reading.payload(*location).await?,
+                PayloadRef::Stored(location) => ahead.payload(&self.reading, *location).await?,
             };
             // The target's log decides where a payload is stored, and whether its disk has room.
             let length = u32::try_from(payload.len()).expect("a payload's length is a u32");
@@ -208,7 +250,7 @@ impl<'a> Copier<'a> {
             row.payload = PayloadRef::Stored(location);
             value = Some(row.encode());
             // A large batch goes alone, because it may only just fit into a command.
-            if payload.len() > CHANGES_BYTES {
+            if payload.len() > COMMAND_BYTES_MAX {
                 self.send().await?;
             }
             self.bytes += payload.len();
@@ -234,20 +276,15 @@ impl<'a> Copier<'a> {
         let step = Step::Copy(std::mem::replace(&mut self.changes, next));
         let payloads = std::mem::take(&mut self.payloads);
         self.bytes = 0;
-        Box::pin(self.steps.propose((self.target, Routing::Forward), step, payloads))
-            .await
-            .map(drop)
+        let started = Instant::now();
+        Box::pin(self.steps.propose((self.target, Routing::Forward), step, payloads)).await?;
+        self.has_stalled |= sequence > 0 && started.elapsed() > LONG_PASS.max(self.slowest * 4);
+        self.slowest = started.elapsed().max(self.slowest * 7 / 8);
+        Ok(())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_first_pass_follows_its_rate_or_else_the_load() {
-        let ms = Duration::from_millis;
-        assert_eq!([ms(10), ms(3_000)].map(|took| interval(1_000, took, 0)), [ms(40), ms(3_500)]);
-        assert_eq!(interval(1_000, ms(10), 500), ms(2_000));
-    }
+fn without_space(range: &KeyRange) -> ClearedRange {
+    let [start, end] = [&range.start, &range.end].map(|it| key::strip_space(it).to_vec());
+    ClearedRange { start, end }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, Node, Routing, Tasks, check_corruption, while_leader};
 use kontiki_state::catalog::{Catalog, MoveCommand, MoveOutcome, PartitionMove};
-use kontiki_state::partition::moves::Step;
+use kontiki_state::partition::moves::{Stage, Step};
 use kontiki_state::partition::read;
 use kontiki_storage::id::{PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
@@ -62,7 +62,7 @@ pub(crate) async fn run(node: &Arc<Node>, metrics: &Metrics) {
             let (node, metrics, record) = (Arc::clone(node), metrics.clone(), record.clone());
             let (replica, reports) = (replica.clone(), Arc::clone(&reports));
             let task = async move {
-                let steps = Steps { node: &node, partition, number: record.number };
+                let steps = Steps::new(&node, partition, record.number);
                 let source = Source { node: &node, steps, replica: &replica, record: &record };
                 let work = async {
                     match job {
@@ -105,16 +105,17 @@ fn jobs<'a>(
         if running.contains(&Job::Copy(shard)) {
             continue;
         }
-        // A move that an earlier leader began comes first, because its partition may be sealed.
-        let is_new = |id: PartitionId| {
+        // A move that holds clients back comes first, and one that would wait for its target last.
+        let is_down = |to| node.router.leader(to).is_none() || node.router.shortfall(to).is_some();
+        let rank = |(id, record): &&(PartitionId, PartitionMove)| {
             let (view, space) = replica.view();
-            let state = read::partition(view.as_ref(), space, id).ok().flatten();
-            state.is_none_or(|state| state.move_stage().is_none())
+            let state = read::partition(view.as_ref(), space, *id).ok().flatten();
+            let stage = state.and_then(|state| state.move_stage());
+            let is_open = matches!(stage, None | Some((_, Stage::Copying)));
+            (is_open, is_down(record.target), stage.is_none(), record.started_ms)
         };
         let undecided = moves.iter().filter(|(_, it)| it.outcome.is_none() && it.source == shard);
-        let is_down = |to| node.router.leader(to).is_none() || node.router.shortfall(to).is_some();
-        let next =
-            undecided.min_by_key(|(id, it)| (is_new(*id), is_down(it.target), it.started_ms));
+        let next = undecided.min_by_key(rank);
         jobs.extend(next.map(|(id, record)| (Job::Copy(shard), (replica, *id, record))));
     }
     jobs.retain(|job, _| !running.contains(job));
@@ -123,7 +124,7 @@ fn jobs<'a>(
 
 /// Performs a move until the catalog has decided it, at this node's or an operator's request.
 async fn perform(source: &Source<'_>, metrics: &Metrics) -> Result<(), Error> {
-    let Steps { node, partition, number } = source.steps;
+    let Steps { node, partition, number, .. } = source.steps;
     let decided = tokio::select! {
         biased;
         decided = source.run() => Some(decided?),
@@ -145,7 +146,7 @@ async fn finish(
     record: &PartitionMove,
     reports: &Semaphore,
 ) -> Result<(), Error> {
-    let Steps { node, partition, number } = steps;
+    let Steps { node, partition, number, .. } = steps;
     steps.finish(shard, record.host() == shard).await?;
     let permit = reports.acquire().await;
     steps.record(MoveCommand::Finished { partition, number, shard }).await?;
@@ -183,7 +184,7 @@ pub(crate) async fn remove_markers(node: &Node, shard: &Shard) {
         let is_purged = |id| node.catalog.read(|catalog: &Catalog| catalog.is_purged(id));
         for (partition, _) in page.iter().filter(|(id, state)| state.is_moving() && is_purged(*id))
         {
-            let steps = Steps { node, partition: *partition, number: u64::MAX };
+            let steps = Steps::new(node, *partition, u64::MAX);
             let removed = async {
                 steps.finish(shard.id(), false).await?;
                 steps.propose((shard.id(), Routing::Forward), Step::Forget, Vec::new()).await

@@ -25,6 +25,9 @@ use self::layout::Layout;
 const ROUNDS_MAX: usize = 16;
 /// Maximum number of shards, and of partitions on each side, that are tried for one exchange.
 const EXCHANGE_CANDIDATES_MAX: usize = 32;
+/// For a default target, each partition adds the average size to its own, and at least this much.
+/// A queue that is nearly empty may still be busy.
+const PARTITION_WEIGHT_BYTES_MIN: u64 = 64 << 20;
 
 /// The planner's input.
 #[derive(Debug, Clone, Default)]
@@ -86,13 +89,18 @@ pub(super) fn rebalance(survey: &Survey) -> Plan {
 }
 
 /// Returns the shards that have space for a partition, best first: by the number of partitions of
-/// its topic, then by bytes, then by the number of all partitions.
+/// its topic, then by the number and the bytes of all partitions.
 pub(super) fn targets(survey: &Survey, partition: &Partition) -> Vec<ShardId> {
     let layout = Layout::new(survey);
     let bytes = partition.bytes.unwrap_or(0);
     let fits = |shard: &usize| layout.room_bytes(*shard).is_some_and(|room| bytes <= room);
     let mut shards = Vec::from_iter((0..layout.shards.len()).filter(fits));
-    shards.sort_by_key(|shard| (layout.siblings(partition.topic, *shard), layout.load(*shard)));
+    let total: u64 = layout.shards.iter().map(|shard| shard.bytes).sum();
+    let weight = (total / layout.items.len().max(1) as u64).max(PARTITION_WEIGHT_BYTES_MIN);
+    shards.sort_by_key(|shard| {
+        let (bytes, count) = layout.load(*shard);
+        (layout.siblings(partition.topic, *shard), bytes + count as u64 * weight)
+    });
     let ids = shards.into_iter().map(|shard| layout.shards[shard].id);
     ids.filter(|shard| *shard != partition.shard).collect()
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_shards::wire::{DigestQuery, RangeDigest, call};
 use kontiki_shards::{Backoff, Error, Node, ProposeOptions, Retries, Routing};
 use kontiki_state::catalog::{self, MoveCommand, PartitionMove};
 use kontiki_state::partition::moves::Step;
@@ -12,7 +13,7 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
 /// How long a step is repeated while its shard is unavailable or full.
-const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 const BACKOFF: Backoff = Backoff::from_millis(5, 500);
 
 /// One move of a partition.
@@ -21,9 +22,15 @@ pub(super) struct Steps<'a> {
     pub node: &'a Node,
     pub partition: PartitionId,
     pub number: u64,
+    /// How long each step on a shard may take.
+    pub timeout: Duration,
 }
 
-impl Steps<'_> {
+impl<'a> Steps<'a> {
+    pub(super) fn new(node: &'a Node, partition: PartitionId, number: u64) -> Self {
+        Self { node, partition, number, timeout: STEP_TIMEOUT }
+    }
+
     /// Proposes a step, and repeats it after retryable errors.
     pub(super) async fn propose(
         self,
@@ -31,9 +38,9 @@ impl Steps<'_> {
         step: Step,
         payloads: Vec<Bytes>,
     ) -> Result<Reply, Error> {
-        let Self { node, partition, number } = self;
+        let Self { node, partition, number, timeout } = self;
         let command = shard::Command::from(Command::Move { partition, number, step }).encode();
-        let (deadline, mut backoff) = (Instant::now() + STEP_TIMEOUT, BACKOFF);
+        let (deadline, mut backoff) = (Instant::now() + timeout, BACKOFF);
         let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
         let options = ProposeOptions { routing, ..options };
         loop {
@@ -46,15 +53,35 @@ impl Steps<'_> {
         }
     }
 
-    /// Repeats a step that removes batches until none remains.
-    pub(super) async fn exhaust(self, shard: ShardId, step: Step) -> Result<(), Error> {
+    /// Repeats a step that removes batches until none remains. Returns the epoch base of the
+    /// shard's copy if the step found it prepared.
+    pub(super) async fn exhaust(self, shard: ShardId, step: Step) -> Result<Option<u64>, Error> {
         loop {
             let reply = self.propose((shard, Routing::Forward), step.clone(), Vec::new()).await?;
+            if let Reply::MovePrepared { epoch_base } = reply {
+                return Ok(Some(epoch_base));
+            }
             let Reply::PartitionDeleted { remaining } = reply else {
                 return Err(unexpected(&reply));
             };
             if remaining == 0 {
-                return Ok(());
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Reads digests of the target's copy, and retries like a step.
+    pub(super) async fn digests(
+        self,
+        target: ShardId,
+        query: DigestQuery,
+    ) -> Result<Vec<RangeDigest>, Error> {
+        let (deadline, mut backoff) = (Instant::now() + self.timeout, BACKOFF);
+        loop {
+            let read = self.node.read_shard(target, call::CopiedRanges(query.clone()), deadline);
+            match Box::pin(read).await {
+                Err(error) if error.is_retryable() && backoff.wait_before(deadline).await => {}
+                result => return result.map(|(digests, _)| digests),
             }
         }
     }
@@ -62,7 +89,7 @@ impl Steps<'_> {
     /// Makes a shard follow the decision.
     pub(super) async fn finish(self, shard: ShardId, keeps: bool) -> Result<(), Error> {
         let limit = self.node.options.timers.purge_rows;
-        self.exhaust(shard, Step::Finish { keeps, limit }).await
+        self.exhaust(shard, Step::Finish { keeps, limit }).await.map(drop)
     }
 
     /// Proposes a command to the catalog until it gets a reply, because a sealed partition stays

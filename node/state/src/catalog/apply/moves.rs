@@ -3,6 +3,7 @@
 use kontiki_storage::WriteBatch;
 use kontiki_storage::id::{PartitionId, ShardId};
 
+use crate::catalog::moves::MoveRow;
 use crate::catalog::{
     Catalog, FeatureLevel, MoveCommand, MoveOutcome, PARTITION_MOVES_MAX, PartitionMove, Reply,
 };
@@ -51,12 +52,7 @@ pub(super) fn apply(
         advance(&mut next, command);
     }
     if last != Some(&next) {
-        let mut topic = catalog.topic(at.topic).expect("the partition is indexed").clone();
-        for placement in topic.partitions.iter_mut().filter(|it| it.partition == partition) {
-            placement.shard = next.host();
-        }
-        topic.moves.insert(partition, next.clone());
-        catalog.put_topic(topic, batch);
+        catalog.put_move(MoveRow { topic: at.topic, partition, last: next.clone() }, batch);
     }
     Ok(Reply::Move(Box::new(next)))
 }

@@ -33,11 +33,14 @@ impl Move<'_> {
         if self.machine.level < FeatureLevel::PARTITION_MOVES {
             return Err(Rejection::MoveNotReady(self.machine.space.shard).into());
         }
+        let resumes = self.machine.level >= FeatureLevel::RESUMABLE_MOVES;
         match step {
+            Step::Begin if resumes && matches!(self.stage(), Some(Stage::Sealed { .. })) => {}
             Step::Begin => self.set_live_stage(Stage::Copying)?,
             Step::Quiesce => self.set_live_stage(Stage::Quiescing)?,
             Step::Seal => self.seal()?,
             Step::Open { attempt, level, limit } => return self.open(*attempt, *level, *limit),
+            Step::Resume { attempt, level, limit } => return self.resume(*attempt, *level, *limit),
             Step::Copy(changes) => self.copy(changes)?,
             Step::Prepare(prepare) => self.prepare(prepare)?,
             Step::Finish { keeps: true, .. } => {

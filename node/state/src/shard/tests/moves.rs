@@ -231,3 +231,45 @@ fn a_copy_that_is_invalid_or_differs_or_lags_in_time_is_not_prepared() {
     target.stamp.time_ms += 1;
     assert!(is_conflict(&step(&mut target, 1, prepare)));
 }
+
+fn resume(attempt: u64) -> Step {
+    Step::Resume { attempt, level: FeatureLevel::RESUMABLE_MOVES, limit: 2 }
+}
+
+fn raise(shard: &mut Shard) {
+    let level = FeatureLevel::RESUMABLE_MOVES;
+    shard.apply(partition::Command::RaiseLevel { level }, &[]).unwrap();
+}
+
+#[test]
+fn any_number_of_resumed_attempts_keep_the_rows_and_fence_their_predecessors() {
+    let (mut source, mut target) = shards();
+    exhaust(&mut target, 1, &open(1));
+    step(&mut target, 1, copy(&mut source, 1)).unwrap();
+    assert_eq!(step(&mut target, 1, resume(2)), Err(Rejection::MoveNotReady(target.space.shard)));
+    raise(&mut target);
+    (2..=9).for_each(|attempt| exhaust(&mut target, 1, &resume(attempt)));
+    assert_eq!(rows(&mut target), rows(&mut source));
+    for late in [resume(8), copy(&mut source, 8)] {
+        assert!(is_conflict(&step(&mut target, 1, late)));
+    }
+    for one in [copy(&mut source, 9), resume(9), seal(&mut source, 1, 9)] {
+        step(&mut target, 1, one).unwrap();
+    }
+    assert!(state(&target).is_complete_copy());
+}
+
+#[test]
+fn a_new_leader_leaves_frozen_copies_frozen_and_learns_their_epoch_base() {
+    let (mut source, mut target) = shards();
+    prepare(&mut source, &mut target, 1);
+    assert!(is_conflict(&step(&mut source, 1, Step::Begin)));
+    [&mut source, &mut target].into_iter().for_each(raise);
+    step(&mut source, 1, Step::Begin).unwrap();
+    let prepared = shard::Reply::Partition(Reply::MovePrepared { epoch_base: 150 });
+    assert_eq!(step(&mut target, 1, resume(2)), Ok(prepared));
+    assert!(state(&source).is_complete_copy() && state(&target).is_complete_copy());
+    let (sealed, digest) = (state(&source), Vec::new());
+    let deposed = Prepare { attempt: 0, sequence: 1, sealed, epoch_base: 149, digest };
+    assert!(is_conflict(&step(&mut target, 1, Step::Prepare(Box::new(deposed)))));
+}

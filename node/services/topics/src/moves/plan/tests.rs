@@ -156,6 +156,18 @@ fn the_default_target_is_the_least_loaded_shard_with_space() {
 }
 
 #[test]
+fn small_queues_do_not_pile_up_on_the_shard_with_the_fewest_bytes() {
+    let mut survey = cluster(4, 3);
+    add(&mut survey, [9 * MIB, 9 * MIB, 9 * MIB, 0]);
+    (0..12).for_each(|_| add(&mut survey, [1_000]));
+    survey.partitions[4..].iter_mut().for_each(|queue| queue.shard = ShardId(1));
+    for index in 4..16 {
+        survey.partitions[index].shard = targets(&survey, &survey.partitions[index])[0];
+    }
+    assert_eq!(counts(&survey, |_| true), [1, 5, 5, 5]);
+}
+
+#[test]
 fn a_hundred_thousand_partitions_are_balanced() {
     let mut survey = cluster(60, 30);
     for topic in 0..500 {

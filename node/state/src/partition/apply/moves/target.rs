@@ -17,7 +17,8 @@ use crate::partition::{PartitionState, Partitions, Phase, Reply};
 use crate::rejection::Rejection;
 use crate::{accounting, overlay};
 
-/// Each election on the source restarts the copy, which must not go on forever.
+/// Below [`FeatureLevel::RESUMABLE_MOVES`], each election on the source restarts the copy, which
+/// must not go on forever.
 const ATTEMPTS_MAX: u32 = 5;
 /// Rows per scan of a cleared range of batches.
 const SCAN_ROWS: usize = 1_024;
@@ -59,6 +60,31 @@ impl Move<'_> {
         }
         self.store(incoming);
         Ok(Reply::PartitionDeleted { remaining: incoming.stale_from.is_some().into() })
+    }
+
+    pub(super) fn resume(
+        &mut self,
+        attempt: u64,
+        level: FeatureLevel,
+        limit: u32,
+    ) -> Result<Reply, ApplyError> {
+        check_limit(limit)?;
+        if level != self.machine.level || level < FeatureLevel::RESUMABLE_MOVES {
+            return Err(Rejection::MoveNotReady(self.machine.space.shard).into());
+        }
+        if let Some(epoch_base) = self.prepared_epoch_base() {
+            return Ok(Reply::MovePrepared { epoch_base });
+        }
+        if let Some(Stage::Incoming(earlier)) = self.stage()
+            && earlier.attempt < attempt
+        {
+            self.store(Incoming { attempt, sequence: 0, ..earlier });
+        }
+        self.open(attempt, level, limit)
+    }
+
+    fn prepared_epoch_base(&self) -> Option<u64> {
+        self.state().filter(|_| self.stage() == Some(Stage::Prepared)).map(|state| state.epoch(0))
     }
 
     fn store(&mut self, incoming: Incoming) {
@@ -165,7 +191,9 @@ impl Move<'_> {
     }
 
     pub(super) fn prepare(&mut self, prepare: &Prepare) -> Result<(), ApplyError> {
-        if self.stage() == Some(Stage::Prepared) {
+        // A deposed leader must not commit the move with another epoch base than the copy's.
+        let resumes = self.machine.level >= FeatureLevel::RESUMABLE_MOVES;
+        if self.prepared_epoch_base().is_some_and(|it| it == prepare.epoch_base || !resumes) {
             return Ok(());
         }
         let Prepare { attempt, sequence, sealed, epoch_base, digest } = prepare;
