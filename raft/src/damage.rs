@@ -142,6 +142,17 @@ impl DamageMonitor {
         })
     }
 
+    /// Records the damage that a failed read has found, if any, and returns the reader's error.
+    fn read_failed(&self, location: PayloadLocation, error: Error) -> Error {
+        if !error.is_corrupt() {
+            return error;
+        }
+        if self.record_new(location) {
+            self.records().suspects.insert(location.segment);
+        }
+        Error::DamagedPayload { location, source: Box::new(error) }
+    }
+
     /// See [`RaftNode::repair`](crate::RaftNode::repair).
     pub(crate) async fn repair(&self, location: PayloadLocation) -> Result<(), RepairError> {
         self.repairer.get().ok_or(RepairError::Unavailable)?(location).await
@@ -158,14 +169,23 @@ impl Payloads for DamageMonitor {
     }
 
     fn read(&self, location: PayloadLocation) -> Result<Bytes, Error> {
-        self.try_read(location).map_err(|error| {
-            if !error.is_corrupt() {
-                return error;
+        self.try_read(location).map_err(|error| self.read_failed(location, error))
+    }
+
+    fn read_cached(&self, location: PayloadLocation) -> Option<Bytes> {
+        self.store.read_cached(location)
+    }
+
+    fn load(&self, locations: Vec<PayloadLocation>) -> BoxFuture<'_, Vec<Result<Bytes, Error>>> {
+        Box::pin(async move {
+            let mut results = self.store.load(locations.clone()).await;
+            for (location, result) in locations.into_iter().zip(&mut results) {
+                let Err(error) = result else { continue };
+                let copy = self.records().repaired.get(&location).copied();
+                let copy = self.store.load(Vec::from_iter(copy)).await.pop().and_then(Result::ok);
+                *result = copy.ok_or_else(|| self.read_failed(location, error.clone()));
             }
-            if self.record_new(location) {
-                self.records().suspects.insert(location.segment);
-            }
-            Error::DamagedPayload { location, source: Box::new(error) }
+            results
         })
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kontiki_storage::blocking;
 use kontiki_storage::compaction::Compactor;
 use kontiki_storage::id::{ReplicaId, SegmentId, ShardId};
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -230,7 +231,7 @@ async fn compact(node: &RaftNode, compactor: &mut Compactor) {
     let with_lock = move |shard: ShardId, change: &mut dyn FnMut()| {
         let lock =
             locks.get(&shard).cloned().unwrap_or_else(|| Arc::new(std::sync::Mutex::new(())));
-        let _guard = lock.lock().expect("no code panics while it holds the apply lock");
+        let _guard = blocking::lock(&lock).expect("no code panics while it holds the apply lock");
         change();
     };
     match compactor.step(&candidates, &with_lock).await {

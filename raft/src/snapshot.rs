@@ -176,7 +176,9 @@ impl Staging {
         let Some(row) = row else { return Ok(None) };
         match BatchRow::decode(&row)?.payload {
             PayloadRef::Inline(payload) => Ok(Some(payload)),
-            PayloadRef::Stored(location) => self.payloads.read(location).map(Some),
+            PayloadRef::Stored(location) => {
+                kontiki_storage::blocking::run(|| self.payloads.read(location)).map(Some)
+            }
         }
     }
 

@@ -85,7 +85,7 @@ impl Accounting {
     }
 
     fn lock_relocation(&self) -> MutexGuard<'_, ()> {
-        self.relocation_lock.lock().expect("lock is not poisoned")
+        crate::blocking::lock(&self.relocation_lock).expect("lock is not poisoned")
     }
 
     /// Returns the bytes of a segment file that are still in use, summed over all shards.

@@ -1,13 +1,47 @@
 //! Runs blocking disk I/O without stalling the other tasks of a Tokio worker.
 
+use std::cell::Cell;
+use std::sync::{LockResult, Mutex, MutexGuard, TryLockError};
+
 use tokio::runtime::{Handle, RuntimeFlavor};
+
+thread_local! {
+    static IS_ALLOWED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Restores the previous value of [`IS_ALLOWED`], also after a panic.
+struct Section(bool);
+
+impl Drop for Section {
+    fn drop(&mut self) {
+        IS_ALLOWED.set(self.0);
+    }
+}
 
 /// Runs the blocking function `call` on this thread. On a Tokio worker, its other tasks move to
 /// another thread first, so that a hanging disk cannot block all tasks.
 pub fn run<T>(call: impl FnOnce() -> T) -> T {
+    let _section = Section(IS_ALLOWED.replace(true));
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(call),
         Ok(_) | Err(_) => call(),
+    }
+}
+
+/// Whether this thread is inside [`run`].
+pub(crate) fn is_allowed() -> bool {
+    IS_ALLOWED.get()
+}
+
+/// Locks a mutex whose holder may be waiting for the disk.
+///
+/// # Errors
+/// The mutex is poisoned.
+pub fn lock<T>(mutex: &Mutex<T>) -> LockResult<MutexGuard<'_, T>> {
+    match mutex.try_lock() {
+        Ok(guard) => Ok(guard),
+        Err(TryLockError::Poisoned(error)) => Err(error),
+        Err(TryLockError::WouldBlock) => run(|| mutex.lock()),
     }
 }
 

@@ -122,7 +122,12 @@ impl Compactor {
         // Record the unused segments before copying, so that the next step can remove them even if
         // the copy fails on a full disk.
         self.record_dead(&sealed);
-        let work = self.plan_step(self.sparse_segments(&sealed))?;
+        let sparse = self.sparse_segments(&sealed);
+        let work = if sparse.is_empty() {
+            StepPlan::default()
+        } else {
+            crate::blocking::run(|| self.plan_step(sparse))?
+        };
         let mut progress = Progress {
             removed_segments,
             corrupt_shards: work.corrupt_shards.iter().copied().collect(),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::batch::WriteBatch;
+use crate::cold::ColdReadStats;
 use crate::erasure::{Outcome, RowsRequest};
 use crate::error::Error;
 
@@ -143,6 +144,9 @@ impl ScanLimit {
 pub type Row = (Bytes, Bytes);
 
 /// Read access to rows, either current (an engine) or at a point in time (a snapshot).
+///
+/// A read that misses the cache blocks its caller, but [no other task](crate::blocking::run). Take
+/// a mutex that is held during reads with [`blocking::lock`](crate::blocking::lock).
 pub trait View: Send + Sync {
     /// Returns the value of a key, or `None` if it does not exist.
     ///
@@ -184,6 +188,8 @@ pub struct EngineStats {
     pub syncs: u64,
     /// Number of damaged pages of SST files that were repaired.
     pub repaired_pages: u64,
+    /// Reads that missed the block cache.
+    pub cold_reads: ColdReadStats,
     /// Free disk space in bytes; `u64::MAX` if there is no disk.
     pub free_bytes: u64,
 }

@@ -11,6 +11,7 @@ mod cache;
 mod directory;
 mod erase;
 mod format;
+mod loader;
 mod options;
 mod positional_io;
 mod reader;
@@ -33,6 +34,7 @@ pub use self::reader::SegmentReader;
 
 use self::cache::Evictions;
 use self::directory::Directory;
+use self::loader::Loader;
 use self::release::Releaser;
 use self::table::SegmentTable;
 use self::writer::Writer;
@@ -46,9 +48,10 @@ use crate::pins::Pins;
 /// A payload store backed by the segment files in one directory.
 #[derive(Debug)]
 pub struct Files {
-    directory: Directory,
+    directory: Arc<Directory>,
     options: Options,
-    table: SegmentTable,
+    table: Arc<SegmentTable>,
+    loader: Arc<Loader>,
     pins: Arc<Pins>,
     releaser: Releaser,
     evictions: Evictions,
@@ -91,7 +94,9 @@ impl Files {
             }
             Err(error) => return Err(error),
         }
+        let (directory, table) = (Arc::new(directory), Arc::new(table));
         Ok(Self {
+            loader: Loader::new(Arc::clone(&directory), Arc::clone(&table)),
             directory,
             options,
             table,
@@ -149,12 +154,11 @@ impl Files {
         format::frame_bytes(length, self.directory.is_encrypted())
     }
 
-    fn read_frame(&self, at: PayloadLocation) -> Result<Bytes, Error> {
-        let path = self.directory.path(at.segment);
-        let what = || format!("payload at offset {} of {}", at.offset, path.display());
-        let end = u64::from(at.offset) + self.frame_bytes(at.length as usize);
-        let file = self.table.file(&at, end, || File::open(&path), what)?;
-        reader::read_payload(&file, at, self.directory.key(), what)
+    fn read_failed(&self, at: PayloadLocation, error: &Error) {
+        // The segment file may be damaged, so write new data to a new file.
+        if error.is_unreadable() && self.table.mark_unreadable(at.segment) {
+            crate::blocking::run(|| self.writer().end_segment());
+        }
     }
 
     fn remove_blocking(&self, id: SegmentId) -> Result<bool, Error> {
@@ -166,7 +170,9 @@ impl Files {
         if is_paced && self.releaser.is_full() {
             return Ok(false);
         }
-        let Some(segment) = self.table.take(id) else { return Ok(false) };
+        // Every reader takes a pin, so the I/O below must not run under the lock of the pins.
+        let segment = self.pins.unless_pinned(id, || self.table.take(id)).flatten();
+        let Some(segment) = segment else { return Ok(false) };
         let open = || File::options().write(true).open(self.directory.path(id)).ok();
         let file = is_paced.then(open).flatten();
         // Make the newest segment file durable before removing this one. If a crash lost both, the
@@ -211,11 +217,25 @@ impl Payloads for Files {
     }
 
     fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
-        self.read_frame(at).inspect_err(|error| {
-            // The segment file may be damaged, so write new data to a new file.
-            if error.is_unreadable() && self.table.mark_unreadable(at.segment) {
-                self.writer().end_segment();
+        let read_cold = || self.loader.cold.run(|| self.loader.read_blocking(at));
+        self.read_cached(at)
+            .map_or_else(read_cold, Ok)
+            .inspect_err(|error| self.read_failed(at, error))
+    }
+
+    fn read_cached(&self, at: PayloadLocation) -> Option<Bytes> {
+        self.loader.read_cached(at)
+    }
+
+    fn load(&self, locations: Vec<PayloadLocation>) -> BoxFuture<'_, Vec<Result<Bytes, Error>>> {
+        Box::pin(async move {
+            let results = self.loader.load(&locations).await;
+            for (at, result) in locations.into_iter().zip(&results) {
+                if let Err(error) = result {
+                    self.read_failed(at, error);
+                }
             }
+            results
         })
     }
 
@@ -243,9 +263,7 @@ impl Payloads for Files {
     }
 
     fn remove(&self, segment: SegmentId) -> Result<bool, Error> {
-        self.pins
-            .unless_pinned(segment, || crate::blocking::run(|| self.remove_blocking(segment)))
-            .unwrap_or(Ok(false))
+        crate::blocking::run(|| self.remove_blocking(segment))
     }
 
     fn poison_reason(&self) -> Option<String> {
@@ -262,6 +280,7 @@ impl Payloads for Files {
             disk_bytes,
             appended_bytes: self.appended_bytes.load(Ordering::Relaxed),
             syncs: self.syncs.load(Ordering::Relaxed),
+            cold_reads: self.loader.cold.stats(),
             free_bytes,
             total_bytes,
         }

@@ -8,6 +8,7 @@
 pub mod accounting;
 pub mod batch;
 pub mod blocking;
+pub mod cold;
 pub mod compaction;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;

@@ -4,7 +4,7 @@
 //! The disk outlives its handles: after a [crash](Faults::crash), existing handles fail every call,
 //! and newly opened ones see the surviving data. At most one engine and one payload store are in
 //! use at a time; opening one makes older handles of the same kind stale. Nothing here is random or
-//! depends on time, except for injected sync delays and stalls.
+//! depends on time, except for injected delays and stalls.
 
 mod engine;
 mod faults;
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 pub use engine::MemoryEngine;
-pub use faults::{CrashRetention, Device, Faults, ReadError};
+pub use faults::{CrashRetention, Device, Faults, ReadError, ReadLatency};
 pub use payloads::{MemoryPayloads, Options};
 
 use crate::error::Error;

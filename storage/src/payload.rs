@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
+use crate::cold::ColdReadStats;
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 pub use crate::pins::PinBarrier;
@@ -48,6 +49,15 @@ impl PayloadRef {
         match self {
             Self::Inline(bytes) => crc32c::crc32c(bytes),
             Self::Stored(location) => location.crc,
+        }
+    }
+
+    /// Returns the location of a payload that is stored in a segment.
+    #[must_use]
+    pub fn location(&self) -> Option<PayloadLocation> {
+        match self {
+            Self::Inline(_) => None,
+            Self::Stored(location) => Some(*location),
         }
     }
 
@@ -94,6 +104,8 @@ pub struct PayloadStats {
     pub appended_bytes: u64,
     /// Number of syncs.
     pub syncs: u64,
+    /// Reads that missed the page cache.
+    pub cold_reads: ColdReadStats,
     /// Free disk space in bytes; `u64::MAX` if there is no disk.
     pub free_bytes: u64,
     /// Total disk space in bytes; `u64::MAX` if there is no disk.
@@ -116,12 +128,20 @@ pub trait Payloads: Send + Sync {
     /// Any error poisons the store: a failed sync is never retried.
     fn sync(&self) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// Reads a payload and verifies its checksum.
+    /// Reads a payload and verifies its checksum. A cache miss blocks the caller, but
+    /// [no other task](crate::blocking::run). Requests use [`load`](Self::load) instead.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the bytes don't match the location's length and checksum;
     /// [`Error::NoPayload`] if the segment was removed.
     fn read(&self, location: PayloadLocation) -> Result<Bytes, Error>;
+
+    /// Like [`read`](Self::read), but returns `None` instead of waiting for the disk or failing.
+    fn read_cached(&self, location: PayloadLocation) -> Option<Bytes>;
+
+    /// Reads payloads concurrently, without blocking. Returns the result of [`read`](Self::read)
+    /// for each, in the same order. The caller holds a [pin](Self::pin), and limits the total size.
+    fn load(&self, locations: Vec<PayloadLocation>) -> BoxFuture<'_, Vec<Result<Bytes, Error>>>;
 
     /// Advises the store that these synced payloads are unlikely to be read soon, so that it need
     /// not keep them in memory. They stay readable.

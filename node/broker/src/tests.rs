@@ -20,6 +20,7 @@ mod cc_keys;
 mod certificate_administrators;
 mod clock_steps;
 mod cluster;
+mod cold_reads;
 mod compaction;
 mod connections;
 mod consumer_failover;

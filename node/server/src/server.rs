@@ -34,6 +34,8 @@ pub fn run(mut config: Config) -> Result<(), Failure> {
     config.segments.open_files_max = shares.segments;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.enable_all().thread_name("kontiki");
+    // Each queue's tasks may wait for a cold row, and the workers stop if no thread is left.
+    runtime.max_blocking_threads(2_048);
     if config.server.worker_threads > 0 {
         runtime.worker_threads(config.server.worker_threads);
     }

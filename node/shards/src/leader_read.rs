@@ -4,11 +4,13 @@
 //! If the leader lease has expired, a quorum must confirm the leadership, and the rows are then
 //! read again.
 
+mod ahead;
 mod damage;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use kontiki_raft::Shard;
 use kontiki_records::TimestampType;
 use kontiki_state::partition::read::Batch;
@@ -19,6 +21,7 @@ use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 use tokio::time::Instant;
 
+pub use self::ahead::ReadAhead;
 pub use self::damage::lost_messages;
 use crate::batch::STORED_LIMITS;
 use crate::boxed;
@@ -231,38 +234,36 @@ impl ReadContext<'_> {
     }
 
     /// Loads a stored batch for a client, setting its offsets, its leader epoch and, if it uses log
-    /// append time, its timestamp.
+    /// append time, its timestamp. For several batches, use a [`ReadAhead`].
     ///
     /// # Errors
     /// The batch is [damaged](Error::is_damaged_batch), or cannot be read.
     pub async fn batch(&self, batch: Batch) -> Result<kontiki_records::Batch, Error> {
-        let Batch { base_offset, row } = batch;
-        let parsed = match row.payload {
-            PayloadRef::Inline(bytes) => kontiki_records::Batch::parse(bytes, &STORED_LIMITS),
-            PayloadRef::Stored(location) => {
-                let bytes = self.payload(location).await?;
-                kontiki_records::Batch::from_verified(bytes, &STORED_LIMITS)
-            }
-        };
-        let batch = match parsed {
-            Ok(batch) => batch,
-            Err(error) => {
-                let reason = format!("the batch at offset {base_offset}: {error}");
-                return Err(self.fail_replica(&reason).await);
-            }
-        };
-        let batch = match batch.header().timestamp_type {
-            TimestampType::Create => batch,
-            // Use the later of the two times, because `append_time` can lag behind the real time
-            // after a clock jump.
-            TimestampType::LogAppend => {
-                batch.with_log_append_time(row.append_time.max(row.max_timestamp))
-            }
-        };
-        let offset = i64::try_from(base_offset.0).unwrap_or(i64::MAX);
-        let epoch = i32::try_from(row.leader_epoch).unwrap_or(i32::MAX);
-        Ok(batch.at(offset, epoch))
+        ReadAhead::default().batch(self, batch).await
     }
+}
+
+/// Converts the payload of a stored batch to the batch that a client receives.
+fn parse_batch(
+    stored: &Batch,
+    bytes: Bytes,
+) -> Result<kontiki_records::Batch, kontiki_records::Error> {
+    let Batch { base_offset, row } = stored;
+    let batch = match row.payload {
+        PayloadRef::Inline(_) => kontiki_records::Batch::parse(bytes, &STORED_LIMITS)?,
+        PayloadRef::Stored(_) => kontiki_records::Batch::from_verified(bytes, &STORED_LIMITS)?,
+    };
+    let batch = match batch.header().timestamp_type {
+        TimestampType::Create => batch,
+        // Use the later of the two times, because `append_time` can lag behind the real time
+        // after a clock jump.
+        TimestampType::LogAppend => {
+            batch.with_log_append_time(row.append_time.max(row.max_timestamp))
+        }
+    };
+    let offset = i64::try_from(base_offset.0).unwrap_or(i64::MAX);
+    let epoch = i32::try_from(row.leader_epoch).unwrap_or(i32::MAX);
+    Ok(batch.at(offset, epoch))
 }
 
 fn live(state: PartitionState) -> Result<PartitionState, Error> {

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::stream::{self, Stream};
 use kontiki_storage::engine::{Order, ScanLimit};
-use kontiki_storage::payload::Payloads as _;
+use kontiki_storage::payload::{PayloadLocation, Payloads as _};
 use kontiki_storage::{Error, Family, View, key};
 use openraft::{OptionalSend, RaftLogReader};
 
@@ -35,9 +36,9 @@ struct Limit {
 
 impl LogReader {
     /// Reads log entries from the start of `[from, to)`: as many as `limit` allows, but at least
-    /// one. If `payloads` is set, also loads their payloads from segment files.
+    /// one. If `payloads` is set, the limit includes their payloads in segment files.
     fn read(&self, from: u64, to: u64, limit: Limit, payloads: bool) -> io::Result<Entries> {
-        let (older_to, mut newer) = {
+        let (older_to, newer) = {
             let inner = self.0.lock();
             let first = inner.purged.map_or(0, |id| id.index + 1).max(from);
             let tail_first = inner.tail.first().max(first);
@@ -49,9 +50,6 @@ impl LogReader {
             (inner.tail.first().min(to), newer)
         };
         if !newer.is_empty() || from >= older_to {
-            if payloads {
-                newer.iter_mut().try_for_each(|entry| self.load(entry))?;
-            }
             return Ok(newer);
         }
         let older = self.read_rows(from, older_to, limit, payloads)?;
@@ -83,7 +81,7 @@ impl LogReader {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }
             if payloads {
-                self.load(&mut entry)?;
+                bytes += unloaded(&mut entry).map(|(at, _)| at.length as usize).sum::<usize>();
             }
             bytes += entry_size(&entry);
             entries.push(entry);
@@ -94,21 +92,44 @@ impl LogReader {
         Ok(entries)
     }
 
-    /// Reads the payloads that are not in memory.
-    fn load(&self, entry: &mut Entry) -> io::Result<()> {
-        let EntryPayload::Normal(proposal) = &mut entry.payload else { return Ok(()) };
-        for payload in proposal.commands.iter_mut().flat_map(|command| &mut command.payloads) {
-            if let (None, Some(location)) = (&payload.bytes, payload.location) {
-                let bytes = self.0.context.payloads.read(location);
-                let bytes = bytes.map_err(|error| match error.damaged_payload() {
-                    Some(_) => crate::error::io(error),
-                    None => self.0.storage_error(error),
-                })?;
-                payload.bytes = Some(bytes);
+    /// Like [`read`](Self::read), and also loads the payloads that are not in memory.
+    async fn read_with_payloads(&self, from: u64, to: u64, limit: Limit) -> io::Result<Entries> {
+        let mut entries = self.read(from, to, limit, true)?;
+        let store = &self.0.context.payloads;
+        let (mut locations, mut missing) = (Vec::new(), Vec::new());
+        for (location, bytes) in entries.iter_mut().flat_map(unloaded) {
+            // A miss starts a disk read outside the pool's limit, so stop trying after the first.
+            if missing.is_empty() {
+                *bytes = store.read_cached(location);
+            }
+            if bytes.is_none() {
+                locations.push(location);
+                missing.push(bytes);
             }
         }
-        Ok(())
+        if missing.is_empty() {
+            return Ok(entries);
+        }
+        // The entries may be purged or truncated during the wait.
+        let _pin = store.pin();
+        for (loaded, bytes) in store.load(locations).await.into_iter().zip(missing) {
+            *bytes = Some(loaded.map_err(|error| match error.damaged_payload() {
+                Some(_) => crate::error::io(error),
+                None => self.0.storage_error(error),
+            })?);
+        }
+        Ok(entries)
     }
+}
+
+/// Returns the locations of the payloads that are not in memory, and the fields for their bytes.
+fn unloaded(entry: &mut Entry) -> impl Iterator<Item = (PayloadLocation, &mut Option<Bytes>)> {
+    let commands = match &mut entry.payload {
+        EntryPayload::Normal(proposal) => &mut proposal.commands[..],
+        EntryPayload::Blank | EntryPayload::Membership(_) => &mut [],
+    };
+    let payloads = commands.iter_mut().flat_map(|command| &mut command.payloads);
+    payloads.filter(|it| it.bytes.is_none()).filter_map(|it| Some((it.location?, &mut it.bytes)))
 }
 
 fn take(entries: impl Iterator<Item = Entry>, limit: Limit) -> Entries {
@@ -192,10 +213,10 @@ impl RaftLogReader<Types> for LogReader {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        let bytes = self.0.context.append_bytes_max;
+        let limit = Limit { entries: 1024, bytes: self.0.context.append_bytes_max };
         let mut repaired = None;
         loop {
-            let error = match self.read(start, end, Limit { entries: 1024, bytes }, true) {
+            let error = match self.read_with_payloads(start, end, limit).await {
                 Ok(entries) => return Ok(entries),
                 Err(error) => error.downcast::<Error>()?,
             };

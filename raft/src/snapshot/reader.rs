@@ -8,7 +8,7 @@ use kontiki_proto::node::snapshot_part::Row;
 use kontiki_storage::engine::{KeyRange, ScanLimit};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef, Payloads};
 use kontiki_storage::row::BatchRow;
-use kontiki_storage::{Error, key, range};
+use kontiki_storage::{Error, blocking, key, range};
 
 use super::LiveSnapshot;
 use crate::mutant::{self, Mutant};
@@ -54,13 +54,16 @@ impl RowReader {
     /// error, the next call continues at the row that failed.
     pub(crate) fn next_part(&mut self) -> Result<Vec<Row>, Error> {
         let (mut part, mut bytes) = (Vec::new(), 0);
-        loop {
-            match self.next_row(&mut bytes) {
-                Ok(Some(row)) => part.push(row),
-                Err(error) if part.is_empty() => return Err(error),
-                Ok(None) | Err(_) => return Ok(part),
+        // Leave the runtime once, instead of at each cache miss.
+        blocking::run(|| {
+            loop {
+                match self.next_row(&mut bytes) {
+                    Ok(Some(row)) => part.push(row),
+                    Err(error) if part.is_empty() => return Err(error),
+                    Ok(None) | Err(_) => return Ok(part),
+                }
             }
-        }
+        })
     }
 
     /// Returns the next row if it fits into a part that has `bytes` so far.

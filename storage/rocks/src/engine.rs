@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_encryption::Key;
 use kontiki_storage::batch::{Op, WriteBatch};
+use kontiki_storage::cold::ColdReads;
 use kontiki_storage::engine::{
     EngineStats, KeyRange, Order, Row, SalvageCondition, ScanLimit, Sequence,
 };
@@ -79,6 +80,7 @@ pub struct Store {
     pub deleted: DeletedBytes,
     pub erasure: reclaim::erase::Requests,
     pub parity: ParityFiles,
+    pub cold: ColdReads,
     pub salvage: SalvageRequest,
 }
 
@@ -163,6 +165,7 @@ impl Store {
             deleted: DeletedBytes::default(),
             erasure: reclaim::erase::Requests::default(),
             parity,
+            cold: ColdReads::default(),
             salvage: SalvageRequest::default(),
         };
         corruption_flag::verify(dir, &store)?;
@@ -261,7 +264,9 @@ impl Store {
     /// Returns the approximate size of a key range in SST files, including dead rows.
     pub fn file_bytes(&self, family: Family, range: &KeyRange) -> u64 {
         let ranges = [rocksdb::Range::new(&range.start, &range.end)];
-        self.db.get_approximate_sizes_cf(self.handle(family), &ranges).into_iter().sum()
+        // RocksDB may read index blocks for this.
+        let sizes = || self.db.get_approximate_sizes_cf(self.handle(family), &ranges);
+        kontiki_storage::blocking::run(sizes).into_iter().sum()
     }
 
     /// Returns the free disk space in bytes, or 0 if it is unknown or the store is poisoned.
@@ -346,9 +351,7 @@ impl Store {
                     // reading them would delay other writes.
                     let keys = match family {
                         Family::Log => None,
-                        Family::State => {
-                            small.keys(&self.db, handle, &batch.ops()[..number], range)
-                        }
+                        Family::State => small.keys(self, &batch.ops()[..number], range),
                     };
                     if let Some(keys) = keys {
                         deleted.add(*family, keys.len() as u64 * reclaim::ROW_BYTES);
@@ -413,6 +416,7 @@ impl Store {
             compaction_bytes: ticker(Ticker::FlushWriteBytes) + ticker(Ticker::CompactWriteBytes),
             syncs: self.syncs.load(Ordering::Relaxed),
             repaired_pages: self.parity.repaired_pages(),
+            cold_reads: self.cold.stats(),
             // If the free space is unknown, report it as unlimited, so that the disk does not
             // appear full.
             free_bytes: self.reserve.free().unwrap_or(u64::MAX),
@@ -442,7 +446,7 @@ impl Drop for Store {
 
 impl View for Store {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        view::get(self, family, key, &ReadOptions::default())
+        view::get(self, family, key, ReadOptions::default)
     }
 
     fn scan(
@@ -494,7 +498,7 @@ impl Engine for RocksEngine {
     }
 
     fn file_bytes(&self, family: Family, range: &KeyRange) -> u64 {
-        kontiki_storage::blocking::run(|| self.store.file_bytes(family, range))
+        self.store.file_bytes(family, range)
     }
 
     fn maintain_reserve(&self) -> u64 {

@@ -1,5 +1,6 @@
 //! Tests of the whole engine.
 
+mod cold;
 mod corruption;
 pub(crate) mod engine;
 mod erase;

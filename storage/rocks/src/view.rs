@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View};
-use rocksdb::{DB, ReadOptions, SnapshotWithThreadMode};
+use rocksdb::{DB, ErrorKind, ReadOptions, ReadTier, SnapshotWithThreadMode};
 
 use crate::engine::Store;
 use crate::error::convert;
@@ -31,11 +31,7 @@ impl Snapshot {
 
 impl View for Snapshot {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.0.with_dependent(|store, snapshot| {
-            let mut read = ReadOptions::default();
-            read.set_snapshot(snapshot);
-            get(store, family, key, &read)
-        })
+        self.0.with_dependent(|store, snapshot| get(store, family, key, || options_at(snapshot)))
     }
 
     fn scan(
@@ -46,12 +42,29 @@ impl View for Snapshot {
         limit: ScanLimit,
     ) -> Result<Vec<Row>, Error> {
         self.0.with_dependent(|store, snapshot| {
-            scan(store, family, &range, order, limit, || {
-                let mut read = ReadOptions::default();
-                read.set_snapshot(snapshot);
-                read
-            })
+            scan(store, family, &range, order, limit, || options_at(snapshot))
         })
+    }
+}
+
+fn options_at(snapshot: &DbSnapshot<'_>) -> ReadOptions {
+    let mut read = ReadOptions::default();
+    read.set_snapshot(snapshot);
+    read
+}
+
+/// Runs `read` on the write buffers and the block cache. If it needs a file, runs it again after
+/// the thread has left the runtime.
+pub fn cache_first<T>(
+    store: &Store,
+    options: impl Fn() -> ReadOptions,
+    read: impl Fn(ReadOptions) -> Result<T, rocksdb::Error>,
+) -> Result<T, rocksdb::Error> {
+    let mut cached = options();
+    cached.set_read_tier(ReadTier::BlockCache);
+    match read(cached) {
+        Err(error) if error.kind() == ErrorKind::Incomplete => store.cold.run(|| read(options())),
+        found => found,
     }
 }
 
@@ -59,10 +72,11 @@ pub fn get(
     store: &Store,
     family: Family,
     key: &[u8],
-    read: &ReadOptions,
+    options: impl Fn() -> ReadOptions,
 ) -> Result<Option<Bytes>, Error> {
     let handle = store.handle(family);
-    let found = store.parity.with_repair(|| store.db.get_pinned_cf_opt(handle, key, read));
+    let read = |read| store.db.get_pinned_cf_opt(handle, key, &read);
+    let found = store.parity.with_repair(|| cache_first(store, &options, read));
     let value = found.map_err(|e| store.request_salvage(read_error("read", family, &e)))?;
     Ok(value.map(|v| Bytes::copy_from_slice(&v)))
 }
@@ -73,10 +87,11 @@ pub fn scan(
     range: &KeyRange,
     order: Order,
     limit: ScanLimit,
-    read: impl Fn() -> ReadOptions,
+    options: impl Fn() -> ReadOptions,
 ) -> Result<Vec<Row>, Error> {
-    let rows = store.parity.with_repair(|| scan_once(store, family, range, order, limit, read()));
-    rows.map_err(|error| store.request_salvage(error))
+    let read = |read| scan_once(store, family, range, order, limit, read);
+    let rows = store.parity.with_repair(|| cache_first(store, &options, read));
+    rows.map_err(|e| store.request_salvage(read_error("scan", family, &e)))
 }
 
 fn scan_once(
@@ -86,7 +101,7 @@ fn scan_once(
     order: Order,
     limit: ScanLimit,
     mut read: ReadOptions,
-) -> Result<Vec<Row>, Error> {
+) -> Result<Vec<Row>, rocksdb::Error> {
     let mut rows = Vec::new();
     if range.is_empty() || limit.rows == 0 {
         return Ok(rows);
@@ -104,15 +119,15 @@ fn scan_once(
         bytes = bytes.saturating_add(key.len() + value.len());
         rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
         if rows.len() >= limit.rows || bytes >= limit.bytes {
-            return Ok(rows);
+            break;
         }
         match order {
             Order::Forward => iterator.next(),
             Order::Reverse => iterator.prev(),
         }
     }
-    // An iterator also ends on a read error, so check its status.
-    iterator.status().map_err(|e| read_error("scan", family, &e))?;
+    // An iterator also ends on a read error or a cache miss, so check its status.
+    iterator.status()?;
     Ok(rows)
 }
 

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::IoSlice;
+use std::os::fd::AsRawFd as _;
 
 use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
@@ -40,4 +41,25 @@ pub fn read(file: &File, length: usize, offset: u64) -> Result<Vec<u8>, Errno> {
     // The vector's capacity may exceed the requested length.
     bytes.truncate(length);
     Ok(bytes)
+}
+
+/// Reads `length` bytes at `offset` if they are all in the page cache. Always returns `None` if the
+/// file system cannot tell, unless it has no disk.
+#[expect(unsafe_code, reason = "with rustix, the buffer would have to be zeroed first")]
+pub fn read_cached(file: &File, length: usize, offset: u64) -> Option<Vec<u8>> {
+    let mut bytes = Vec::<u8>::with_capacity(length);
+    let buffer = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: length };
+    let at = offset.try_into().ok()?;
+    // SAFETY: the file is open, and `buffer` describes memory that the vector owns.
+    let count = unsafe { libc::preadv2(file.as_raw_fd(), &buffer, 1, at, libc::RWF_NOWAIT) };
+    if usize::try_from(count) == Ok(length) {
+        // SAFETY: the kernel has initialized that many bytes.
+        unsafe { bytes.set_len(length) };
+        return Some(bytes);
+    }
+    let is_in_memory = count < 0
+        && std::io::Error::last_os_error().raw_os_error() == Some(libc::EOPNOTSUPP)
+        // Only files of tmpfs have seals. Unlike `statfs`, this never contacts an NFS server.
+        && rustix::fs::fcntl_get_seals(file).is_ok();
+    is_in_memory.then(|| read(file, length, offset).ok())?
 }

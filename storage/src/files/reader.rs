@@ -54,11 +54,20 @@ pub(super) fn read_payload(
     what: impl Fn() -> String,
 ) -> Result<Bytes, Error> {
     let length = format::frame_bytes(at.length as usize, key.is_some()) as usize;
-    let mut frame = positional_io::read(file, length, u64::from(at.offset))
+    let frame = positional_io::read(file, length, u64::from(at.offset))
         .map_err(|e| Error::unreadable(what(), e.into()))?;
-    if frame.len() < length {
-        return Err(Error::corrupt(what(), "unexpected end of file"));
+    payload_of(frame, at, key).map_err(|reason| Error::corrupt(what(), reason))
+}
+
+/// Verifies a frame, and returns its payload. The error describes the problem.
+pub(super) fn payload_of(
+    mut frame: Vec<u8>,
+    at: PayloadLocation,
+    key: Option<&Key>,
+) -> Result<Bytes, &'static str> {
+    if (frame.len() as u64) < format::frame_bytes(at.length as usize, key.is_some()) {
+        return Err("unexpected end of file");
     }
-    format::open_frame(&mut frame, &at, key).map_err(|reason| Error::corrupt(what(), reason))?;
+    format::open_frame(&mut frame, &at, key)?;
     Ok(Bytes::from(frame).slice(FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + at.length as usize))
 }

@@ -172,6 +172,15 @@ impl SegmentTable {
         (inner.segments.len() as u64, bytes)
     }
 
+    /// Returns the file of a segment with at least `end` bytes, if it is already open.
+    pub fn open_file(&self, id: SegmentId, end: u64) -> Option<Arc<File>> {
+        let inner = &mut *self.lock();
+        let segment = inner.segments.get_mut(&id).filter(|segment| end <= segment.bytes)?;
+        inner.reads += 1;
+        segment.last_used = inner.reads;
+        segment.file.clone()
+    }
+
     /// Returns the file that contains a payload, opening it if necessary.
     pub fn file(
         &self,

@@ -67,6 +67,47 @@ fn uncached_payloads_stay_readable_even_before_their_sync() {
     }
 }
 
+#[tokio::test]
+async fn neighbors_are_loaded_with_one_read_and_fail_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = open(dir.path());
+    // Twelve payloads fit in a segment.
+    let all = Vec::from_iter((0..30).map(|n| append(&files, n, 5_100)));
+    flip(dir.path(), all[1].segment, u64::from(all[1].offset) + 100);
+    let wanted = [25, 3, 0, 1, 11, 12, 3];
+    let loaded = files.load(wanted.map(|n| all[n]).to_vec()).await;
+    assert_eq!(loaded.len(), wanted.len());
+    for (n, result) in wanted.into_iter().zip(loaded) {
+        let expected = if n == 1 { Err(true) } else { Ok(payload(n as u8, 5_100)) };
+        assert_eq!(result.map_err(|error| error.is_corrupt()), expected, "{n}");
+    }
+    assert_eq!(files.stats().cold_reads.count, 4, "0 to 3, 11, 12 and 25");
+    assert_eq!(files.read_cached(all[1]), None);
+}
+
+#[tokio::test]
+async fn loads_that_are_not_polled_delay_no_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = open(dir.path());
+    let at = append(&files, 1, 100);
+    let mut idle = Vec::from_iter((0..200).map(|_| files.load(vec![at])));
+    assert!(idle.iter_mut().all(|load| load.now_or_never().is_none()));
+    let loaded = tokio::time::timeout(std::time::Duration::from_secs(60), files.load(vec![at]));
+    assert_eq!(loaded.await.unwrap().remove(0).unwrap(), payload(1, 100));
+}
+
+#[test]
+fn a_read_from_memory_is_cold_only_if_it_opens_the_file() {
+    let dir = tempfile::tempdir_in("/dev/shm").unwrap();
+    let at = append(&open(dir.path()), 1, 5_000);
+    let files = open(dir.path());
+    assert_eq!(files.read_cached(at), None);
+    for _ in 0..3 {
+        assert_eq!(files.read(at).unwrap(), payload(1, 5_000));
+    }
+    assert_eq!(files.stats().cold_reads.count, 1);
+}
+
 #[test]
 fn appended_payloads_are_readable_and_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();

@@ -54,6 +54,23 @@ impl ReadError {
     }
 }
 
+/// The simulated cost of reading payloads. By default, all are cached.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ReadLatency {
+    /// Duration of a read from the disk, on Tokio's clock.
+    pub delay: Duration,
+    /// Percentage of the payloads that are never cached.
+    pub miss_percent: u8,
+    /// Selects those payloads.
+    pub seed: u64,
+}
+
+impl ReadLatency {
+    pub(super) fn is_cold(&self, at: PayloadLocation) -> bool {
+        mix(mix(self.seed ^ at.segment.0) ^ u64::from(at.offset)) % 100 < self.miss_percent.into()
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct FaultSettings {
     pub fail_sync: bool,
@@ -134,6 +151,24 @@ impl Faults {
     /// Delays each sync by `delay`, measured on Tokio's clock.
     pub fn set_sync_delay(&self, device: Device, delay: Duration) {
         self.configure(device, |settings| settings.delay = delay);
+    }
+
+    /// Sets the latency of payload reads.
+    pub fn set_read_latency(&self, latency: ReadLatency) {
+        self.disk.payloads().latency = latency;
+    }
+
+    /// Returns the number of payloads whose asynchronous read has been delayed.
+    #[must_use]
+    pub fn cold_reads(&self) -> u64 {
+        self.disk.payloads().cold_reads
+    }
+
+    /// Returns and resets the time that synchronous reads outside
+    /// [`blocking::run`](crate::blocking::run) would have waited for the disk.
+    #[must_use]
+    pub fn take_blocked(&self) -> Duration {
+        std::mem::take(&mut self.disk.payloads().blocked)
     }
 
     /// Sets whether syncs hang. Pending syncs complete when the stall is cleared.

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::{Device, DeviceStatus, Disk, ReadError};
+use super::{Device, DeviceStatus, Disk, ReadError, ReadLatency};
+use crate::cold::ColdReads;
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::payload::{
@@ -17,6 +19,9 @@ use crate::pins::Pins;
 
 /// Simulated size of both the segment header and each frame header.
 const HEADER_BYTES: u64 = 20;
+
+/// Number of cold payloads that one request reads concurrently.
+const CONCURRENT_READS: usize = 16;
 
 /// Limits of the in-memory segments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +70,9 @@ pub(super) struct PayloadsDevice {
     /// The appends that are not yet synced, each with its number and the locations of its payloads.
     unsynced: VecDeque<(u64, Vec<PayloadLocation>)>,
     appended_bytes: u64,
+    pub(super) latency: ReadLatency,
+    pub(super) cold_reads: u64,
+    pub(super) blocked: Duration,
 }
 
 impl PayloadsDevice {
@@ -202,6 +210,7 @@ pub struct MemoryPayloads {
     epoch: u64,
     options: Options,
     pins: Arc<Pins>,
+    cold: ColdReads,
 }
 
 impl MemoryPayloads {
@@ -210,7 +219,13 @@ impl MemoryPayloads {
     #[must_use]
     pub fn open(disk: &Disk, options: Options) -> Arc<Self> {
         let epoch = disk.payloads().open();
-        Arc::new(Self { disk: disk.clone(), epoch, options, pins: Arc::default() })
+        Arc::new(Self {
+            disk: disk.clone(),
+            epoch,
+            options,
+            pins: Arc::default(),
+            cold: ColdReads::default(),
+        })
     }
 }
 
@@ -260,9 +275,33 @@ impl Payloads for MemoryPayloads {
     }
 
     fn read(&self, location: PayloadLocation) -> Result<Bytes, Error> {
-        let device = self.disk.payloads();
+        let device = &mut *self.disk.payloads();
         device.status.check_epoch(self.epoch)?;
+        if device.latency.is_cold(location) && !crate::blocking::is_allowed() {
+            device.blocked += device.latency.delay;
+        }
         device.read(location)
+    }
+
+    fn read_cached(&self, location: PayloadLocation) -> Option<Bytes> {
+        let is_cached = !self.disk.payloads().latency.is_cold(location);
+        is_cached.then(|| self.read(location).ok())?
+    }
+
+    fn load(&self, locations: Vec<PayloadLocation>) -> BoxFuture<'_, Vec<Result<Bytes, Error>>> {
+        Box::pin(async move {
+            let latency = self.disk.payloads().latency;
+            let misses = locations.iter().filter(|at| latency.is_cold(**at)).count();
+            for _ in 0..misses.div_ceil(CONCURRENT_READS) {
+                tokio::time::sleep(latency.delay).await;
+                self.cold.record(latency.delay);
+            }
+            // Read after the delay, so that a missing pin has an effect.
+            let mut device = self.disk.payloads();
+            device.cold_reads += misses as u64;
+            let read = |at| device.status.check_epoch(self.epoch).and_then(|()| device.read(at));
+            locations.into_iter().map(read).collect()
+        })
     }
 
     fn pin(&self) -> SegmentPin {
@@ -322,6 +361,7 @@ impl Payloads for MemoryPayloads {
             disk_bytes: device.segments.values().map(|segment| segment.bytes).sum(),
             appended_bytes: device.appended_bytes,
             syncs: device.status.syncs,
+            cold_reads: self.cold.stats(),
             free_bytes: device.status.free_bytes(),
             total_bytes: u64::MAX,
         }

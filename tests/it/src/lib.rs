@@ -7,6 +7,8 @@
 //! | [`cluster`] | a cluster of nodes, with leader and health queries |
 //! | [`api`] | `kontiki.v1` clients for one node or any available node |
 //! | [`files`] | corrupting a node's files and filling its disk |
+//! | [`slow_link`] | limiting the bandwidth and adding latency between nodes |
+//! | [`slow_disk`] | delaying the reads and syncs of nodes |
 //! | [`ledger`] | invariants between sent, acknowledged and read records |
 //! | [`payload`] | self-identifying record values that can be verified byte for byte |
 //! | [`writer`] | an idempotent producer that retries until it is acknowledged |
@@ -33,6 +35,8 @@ pub mod reader;
 pub mod requests;
 pub mod s3;
 pub mod scratch;
+pub mod slow_disk;
+pub mod slow_link;
 pub mod wait;
 pub mod writer;
 

@@ -109,7 +109,7 @@ async fn a_non_idempotent_write_has_an_unknown_outcome_after_failover() {
 async fn a_long_poll_on_a_stalled_leader_is_served_by_the_new_leader() {
     let cluster = cluster_with_record().await;
     let node = cluster.follower("t");
-    let fetched = node.fetch("t", &[(0, 1)], SOON);
+    let fetched = Box::pin(node.fetch("t", &[(0, 1)], SOON));
     let written = async {
         cluster.stall(cluster.leader("t"));
         soon("failover", node.write_one(Some(1))).await.expect("stored");

@@ -4,7 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use kontiki_storage::Engine;
-use kontiki_storage::payload::Payloads;
+use kontiki_storage::cold::ColdReadStats;
+use kontiki_storage::engine::EngineStats;
+use kontiki_storage::payload::{PayloadStats, Payloads};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -82,17 +84,48 @@ impl Collector for StorageCollector {
         for (name, help, value) in counters {
             encode_metric(&mut encoder, name, help, &ConstCounter::new(value))?;
         }
-        // `u64::MAX` means unknown; omit the metric in that case.
-        let free = rows.free_bytes.min(segments.free_bytes);
-        if free != u64::MAX {
-            let help = "Free bytes on the file system of the data directory";
-            encode_metric(&mut encoder, "storage_free_bytes", help, &ConstGauge::new(free))?;
-        }
-        if segments.total_bytes != u64::MAX {
-            let help = "Total bytes of the file system of the data directory";
-            let total = ConstGauge::new(segments.total_bytes);
-            encode_metric(&mut encoder, "storage_total_bytes", help, &total)?;
-        }
-        Ok(())
+        encode_cold_reads(&mut encoder, rows.cold_reads, segments.cold_reads)?;
+        encode_space(&mut encoder, &rows, &segments)
     }
+}
+
+fn encode_cold_reads(
+    encoder: &mut DescriptorEncoder,
+    rows: ColdReadStats,
+    segments: ColdReadStats,
+) -> fmt::Result {
+    let help = "Reads of the key-value store that missed its block cache";
+    encode_metric(encoder, "storage_rows_cold_reads", help, &ConstCounter::new(rows.count))?;
+    let help = "Total duration of the key-value store's cold reads, in seconds";
+    let wait = ConstCounter::new(rows.wait.as_secs_f64());
+    encode_metric(encoder, "storage_rows_cold_read_wait_seconds", help, &wait)?;
+    let help = "Reads of payload segments after a miss of the page cache";
+    encode_metric(
+        encoder,
+        "storage_segments_cold_reads",
+        help,
+        &ConstCounter::new(segments.count),
+    )?;
+    let help = "Total duration of cold reads of payload segments, including queueing, in seconds";
+    let wait = ConstCounter::new(segments.wait.as_secs_f64());
+    encode_metric(encoder, "storage_segments_cold_read_wait_seconds", help, &wait)
+}
+
+fn encode_space(
+    encoder: &mut DescriptorEncoder,
+    rows: &EngineStats,
+    segments: &PayloadStats,
+) -> fmt::Result {
+    // `u64::MAX` means unknown; omit the metric in that case.
+    let free = rows.free_bytes.min(segments.free_bytes);
+    if free != u64::MAX {
+        let help = "Free bytes on the file system of the data directory";
+        encode_metric(encoder, "storage_free_bytes", help, &ConstGauge::new(free))?;
+    }
+    if segments.total_bytes != u64::MAX {
+        let help = "Total bytes of the file system of the data directory";
+        let total = ConstGauge::new(segments.total_bytes);
+        encode_metric(encoder, "storage_total_bytes", help, &total)?;
+    }
+    Ok(())
 }

@@ -67,7 +67,15 @@ impl Queues {
         queue: PartitionId,
         waiter: ReceiveWaiter,
     ) -> Result<(), Error> {
-        let mut dispatchers = self.dispatchers.0.lock().expect("nothing panics under this lock");
+        let lock = || self.dispatchers.0.lock().expect("nothing panics under this lock");
+        let mut dispatchers = lock();
+        if dispatchers.get(&queue).is_none_or(|known| known.shard != replica.id()) {
+            // All receives take this lock, so get the row below into the cache without it.
+            drop(dispatchers);
+            let (view, space) = replica.view();
+            partitions::partition(view.as_ref(), space, queue)?;
+            dispatchers = lock();
+        }
         if dispatchers.get(&queue).is_none_or(|known| known.shard != replica.id()) {
             // This node may lead both shards of a move. The task of the other one then ends.
             let (view, space) = replica.view();

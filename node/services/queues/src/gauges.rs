@@ -150,7 +150,8 @@ impl Gauges {
         let limit = queues.node.options.queues.gauges_max;
         let shards: BTreeMap<ShardId, Shard> =
             queues.node.led_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
-        let mut scan = self.scan.lock().expect("nothing panics under this lock");
+        let mut scan =
+            kontiki_storage::blocking::lock(&self.scan).expect("nothing panics under this lock");
         queues.node.catalog.read(|catalog| {
             let is_led =
                 |id| catalog.partition(id).is_some_and(|it| shards.contains_key(&it.shard));

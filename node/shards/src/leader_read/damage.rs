@@ -9,7 +9,7 @@ use kontiki_storage::payload::PayloadLocation;
 use kontiki_storage::row::BatchRow;
 use tokio::time::{Instant, timeout_at};
 
-use super::ReadContext;
+use super::{ReadAhead, ReadContext};
 use crate::batch::STORED_LIMITS;
 use crate::error::{Code, Error, Kind};
 
@@ -36,20 +36,23 @@ impl ReadContext<'_> {
     /// # Errors
     /// The batch is [damaged](Error::is_damaged_batch), or storage fails.
     pub async fn payload(&self, location: PayloadLocation) -> Result<Bytes, Error> {
-        match self.node.payloads.read(location) {
-            Err(error) if error.damaged_payload().is_some() => {
-                Box::pin(self.read_repaired(location)).await
-            }
-            found => self.check_corruption(found).await,
-        }
+        ReadAhead::default().payload(self, location).await
     }
 
-    async fn read_repaired(&self, location: PayloadLocation) -> Result<Bytes, Error> {
+    /// Handles the `error` of a payload's read: waits for the repair of damage, and reads again.
+    pub(super) async fn recover_payload(
+        &self,
+        location: PayloadLocation,
+        error: kontiki_storage::Error,
+    ) -> Result<Bytes, Error> {
+        if error.damaged_payload().is_none() {
+            return self.check_corruption(Err(error)).await;
+        }
         // Stop before the caller does, so that it gets the reason and the other batches.
         let now = Instant::now();
         let until = now + self.deadline.saturating_duration_since(now) / 2;
         match timeout_at(until, self.node.raft.repair(location)).await {
-            Ok(Ok(())) => match self.node.payloads.read(location) {
+            Ok(Ok(())) => match self.node.payloads.load(vec![location]).await.remove(0) {
                 Err(error) if error.damaged_payload().is_some() => Err(self.unrepaired_error()),
                 found => self.check_corruption(found).await,
             },

@@ -1,10 +1,11 @@
-//! Tests that need host features: user namespaces, or a high open file limit.
+//! Tests that need host features: user namespaces, seccomp, or a high open file limit.
 //!
 //! A test whose requirement is not met is reported as ignored. With `CI=true` it fails instead.
 
 // Every function of this crate is part of a test.
 #![allow(clippy::unwrap_used)]
 
+mod cold_reads;
 mod connections;
 mod default_ports;
 mod engine;
@@ -14,6 +15,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use kontiki_it::process;
+use kontiki_it::slow_disk::SlowDisk;
 use libtest_mimic::{Arguments, Trial};
 
 /// `Err` explains what the host lacks.
@@ -43,6 +45,10 @@ fn network_namespaces() -> Requirement {
     let missing = "cannot run `ip` with `unshare --user --net`: enable user namespaces";
     let output = default_ports::isolated("ip link set lo up").output();
     output.is_ok_and(|it| it.status.success()).then_some(()).ok_or_else(|| missing.to_owned())
+}
+
+fn seccomp() -> Requirement {
+    SlowDisk::run(|_| {}).map_err(|error| format!("cannot install a seccomp listener: {error}"))
 }
 
 fn open_files(needed: u64) -> Requirement {
@@ -78,6 +84,9 @@ fn main() -> ExitCode {
             &namespaces,
             engine::engine_writes_and_reopens_on_full_disk,
         ),
+        trial("no_runtime_thread_waits_for_a_disk_read", &seccomp(), || {
+            SlowDisk::run(cold_reads::no_runtime_thread_waits_for_a_disk_read).unwrap();
+        }),
         trial("ten_thousand_idle_connections", &files, connections::ten_thousand_idle_connections),
         trial(
             "only_an_explicit_registry_port_in_use_prevents_startup",

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_raft::Shard;
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::{ReadContext, StorageResult};
+use kontiki_shards::leader_read::{ReadAhead, ReadContext, StorageResult};
 use kontiki_shards::{Backoff, Code, Error, Kind, Node, is_ready_leader};
 use kontiki_state::partition::lookups::{self, IndexLookups, LookupRow, RowChange, Unindexed};
 use kontiki_state::partition::read::{self, FetchLimit};
@@ -218,9 +218,10 @@ impl Indexer {
         let bytes: usize = batches.iter().map(|batch| batch.row.payload.len()).sum();
         let _memory = self.node.memory.force_reserve(bytes);
         let mut pending = PendingRows::default();
+        let mut ahead = ReadAhead::of(&batches).reserved();
         for stored in batches {
             let (base_offset, append_time) = (stored.base_offset, stored.row.append_time);
-            let records = self.context().batch(stored).await?.records(&STORED_LIMITS)?;
+            let records = ahead.batch(&self.context(), stored).await?.records(&STORED_LIMITS)?;
             for record in records {
                 let record = record?;
                 let offset = Offset(record.offset.cast_unsigned());

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kontiki_records::Decompressor;
 use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::{ReadContext, StorageResult};
+use kontiki_shards::leader_read::{ReadAhead, ReadContext, StorageResult};
 use kontiki_state::partition::lookups;
 use kontiki_state::partition::read::Batch;
 use kontiki_storage::View;
@@ -78,9 +78,10 @@ impl LocatedRecords {
         let Self { mut payloads, batches } = self;
         let mut decompressor = Decompressor::default();
         let (mut loaded, mut searched) = (0, 0);
+        let mut ahead = ReadAhead::of(batches.iter().map(|batch| &batch.stored));
         for WantedBatch { stored, mut records } in batches {
             let _memory = reading.node.reads.reserve(stored.row.payload.len() as u64)?;
-            let batch = match reading.batch(stored).await {
+            let batch = match ahead.batch(reading, stored).await {
                 // The keys before that of a damaged batch are returned first.
                 Err(error) if error.is_damaged_batch() && payloads[0].is_some() => break,
                 batch => batch?,

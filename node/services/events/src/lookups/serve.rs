@@ -130,6 +130,7 @@ impl Lookups {
         let until = reading.started + INDEX_WAIT.min(left / 2);
         let mut waiting = None;
         loop {
+            kontiki_storage::cold::admit(reading.deadline).await;
             let lag = match reading.read_confirmed(attempt).await? {
                 Ok(found) => return Ok(found),
                 Err(lag) => lag,

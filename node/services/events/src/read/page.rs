@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_records::{Batch, BatchBuilder, Compression, Decompressor, RecordRef};
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::leader_read::{ReadAhead, ReadContext};
 use kontiki_shards::{Error, ReadReservation};
 use kontiki_state::partition::read;
 use kontiki_storage::engine::Order;
@@ -38,6 +38,9 @@ const ROW_WORK_BYTES: usize = 512;
 const DURATION_MAX: Duration = Duration::from_secs(2);
 /// A read yields to other tasks after working for this long.
 const SLICE: Duration = Duration::from_millis(1);
+
+/// Maximum number of cold batches that a read through an index loads together.
+const PLANNED_BATCHES_MAX: usize = 32;
 
 /// An event that an index refers to.
 #[derive(Debug, Clone, Copy)]
@@ -112,6 +115,7 @@ pub(super) struct PageBuilder<'a> {
     slice_start: Instant,
     /// The batch of the last index entry, which may also have the next ones.
     loaded: Option<LoadedBatch>,
+    ahead: ReadAhead,
     /// The memory of `records` while the read yields.
     reservation: Option<ReadReservation>,
 }
@@ -140,6 +144,7 @@ impl<'a> PageBuilder<'a> {
             started: now,
             slice_start: now,
             loaded: None,
+            ahead: ReadAhead::default(),
             reservation: None,
         }
     }
@@ -191,6 +196,7 @@ impl<'a> PageBuilder<'a> {
         if self.slice_start.elapsed() >= SLICE {
             self.reserve()?;
             tokio::task::yield_now().await;
+            kontiki_storage::cold::admit(self.reading.deadline).await;
             self.slice_start = Instant::now();
             self.is_full |= self.started.elapsed() >= DURATION_MAX;
         }
@@ -203,11 +209,17 @@ impl<'a> PageBuilder<'a> {
         Ok(())
     }
 
-    /// Examines the remaining records of a batch.
-    pub(super) async fn add_batch(&mut self, stored: read::Batch) -> Result<(), Error> {
-        let loaded = self.load(stored).await?;
-        let last = self.add(loaded.between(&self.remaining)?).await?;
-        self.pass_gap(last, self.last_of(&loaded.offsets));
+    /// Examines the remaining records of `batches`, until the page is done.
+    pub(super) async fn add_batches(&mut self, batches: Vec<read::Batch>) -> Result<(), Error> {
+        self.ahead = ReadAhead::of(&batches);
+        for stored in batches {
+            let loaded = self.load(stored).await?;
+            let last = self.add(loaded.between(&self.remaining)?).await?;
+            self.pass_gap(last, self.last_of(&loaded.offsets));
+            if self.is_done() {
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -220,6 +232,9 @@ impl<'a> PageBuilder<'a> {
     ) -> Result<(), Error> {
         let mut rest = entries;
         while let Some(first) = rest.first() {
+            if self.ahead.is_cold() {
+                self.plan_entries(rest);
+            }
             let loaded = self.load_at(first.offset).await?;
             let count = rest.partition_point(|entry| loaded.offsets.contains(&entry.offset));
             let (own, later) = rest.split_at(count);
@@ -238,6 +253,21 @@ impl<'a> PageBuilder<'a> {
         Ok(())
     }
 
+    /// Plans to read the first batches of `entries`. Their rows are then read twice, so this is
+    /// done only after a cache miss. The second read reports any error.
+    fn plan_entries(&mut self, mut entries: &[IndexEntry]) {
+        let mut batches = Vec::new();
+        while batches.len() < PLANNED_BATCHES_MAX
+            && let [first, later @ ..] = entries
+            && let Ok(Some(batch)) = self.snapshot.index().batch(Offset(first.offset))
+        {
+            let offsets = batch.base_offset.0..batch.next_offset().0;
+            entries = &later[later.partition_point(|entry| offsets.contains(&entry.offset))..];
+            batches.push(batch);
+        }
+        self.ahead = ReadAhead::of(&batches);
+    }
+
     async fn load_at(&mut self, offset: u64) -> Result<LoadedBatch, Error> {
         if let Some(loaded) = self.loaded.take().filter(|it| it.offsets.contains(&offset)) {
             return Ok(loaded);
@@ -251,7 +281,7 @@ impl<'a> PageBuilder<'a> {
         self.work_bytes += stored.row.payload.len();
         self.spend(1).await?;
         let offsets = stored.base_offset.0..stored.next_offset().0;
-        let batch = self.reading.batch(stored).await?;
+        let batch = self.ahead.batch(self.reading, stored).await?;
         let records = batch.decompressed(&STORED_LIMITS, &mut Decompressor::default())?;
         Ok(LoadedBatch { offsets, batch, records })
     }

@@ -23,12 +23,7 @@ pub(super) async fn store(page: &mut PageBuilder<'_>) -> Result<(), Error> {
         if found.is_empty() {
             page.pass(page.last_of(&offsets));
         }
-        for batch in found {
-            page.add_batch(batch).await?;
-            if page.is_done() {
-                break;
-            }
-        }
+        page.add_batches(found).await?;
     }
     Ok(())
 }

@@ -52,6 +52,7 @@ impl Snapshot {
             Ok(Some(Self { view, keys, state, stream, _payloads: pin }))
         };
         loop {
+            kontiki_storage::cold::admit(reading.deadline).await;
             if let Some(snapshot) = reading.read_confirmed(read_rows).await? {
                 return Ok(snapshot);
             }

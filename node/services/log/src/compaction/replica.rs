@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kontiki_raft::Shard;
 use kontiki_records::Batch;
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::{ReadContext, StorageResult};
+use kontiki_shards::leader_read::{ReadAhead, ReadContext, StorageResult};
 use kontiki_shards::wire::Isolation;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions, Routing, is_ready_leader, memory};
 use kontiki_state::partition::read::{self, AbortedRange, BatchReadPlan, FetchLimit};
@@ -150,13 +150,17 @@ impl Replica {
         let (mut batches, mut bytes) = (Vec::new(), 0);
         let (rows, aborted) = self.rows(from, PAGE, Isolation::Committed).await?;
         let outcomes = Outcomes::new(aborted);
+        let is_needed = |it: &read::Batch| {
+            it.base_offset < end && outcomes.kind(it) == BatchKind::Data && needs_records(it)
+        };
+        let mut ahead = ReadAhead::of(rows.iter().filter(|it| is_needed(it)));
         for stored in rows {
             if stored.base_offset >= end {
                 break;
             }
             let kind = outcomes.kind(&stored);
-            let is_needed = kind == BatchKind::Data && needs_records(&stored);
-            let records = if is_needed { Some(self.load(&stored).await?) } else { None };
+            let records =
+                if is_needed(&stored) { Some(self.load(&stored, &mut ahead).await?) } else { None };
             bytes += records.as_ref().map_or(0, |batch| batch.bytes().len());
             batches.push(PageBatch { stored, kind, records });
         }
@@ -167,12 +171,12 @@ impl Replica {
     }
 
     /// Loads a batch as it is stored: the offsets in its header are not those of the log.
-    async fn load(&self, stored: &read::Batch) -> Result<Batch, Error> {
+    async fn load(&self, stored: &read::Batch, ahead: &mut ReadAhead) -> Result<Batch, Error> {
         let context = self.context();
         let parsed = match &stored.row.payload {
             PayloadRef::Inline(bytes) => Batch::parse(bytes.clone(), &STORED_LIMITS),
             PayloadRef::Stored(location) => {
-                Batch::from_verified(context.payload(*location).await?, &STORED_LIMITS)
+                Batch::from_verified(ahead.payload(&context, *location).await?, &STORED_LIMITS)
             }
         };
         match parsed {

@@ -1,11 +1,13 @@
 //! Handles a fetch on the leader: selects the batches, waits for `min_bytes` and reads the
 //! payloads.
 
+use bytes::Bytes;
 use kontiki_shards::leader_read::{
-    RECHECK_INTERVAL, ReadContext, ReadOutput, StorageResult, deleted_error, is_purged,
+    RECHECK_INTERVAL, ReadAhead, ReadContext, ReadOutput, StorageResult, deleted_error, is_purged,
 };
 use kontiki_shards::wire::{Fetch, FetchPart, Fetched, FetchedPart, Isolation, Response};
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::Rejection::IsAQueue;
 use kontiki_state::partition::PartitionState;
 use kontiki_state::partition::read::{self, AbortedRange, Batch, BatchReadPlan, FetchLimit};
 use kontiki_storage::View;
@@ -35,6 +37,12 @@ enum PartitionPlan {
     Missing,
 }
 
+impl PartitionPlan {
+    fn batches(&self) -> &[Batch] {
+        if let Self::Read { visible, .. } = self { &visible.batches } else { &[] }
+    }
+}
+
 /// The batches selected in all partitions of a fetch, from one consistent view.
 struct FetchPlan {
     parts: Vec<PartitionPlan>,
@@ -59,6 +67,7 @@ pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<Re
     };
     let (mut watch, mut ticket) = (None, None);
     let plan = loop {
+        kontiki_storage::cold::admit(reading.deadline).await;
         let found = reading.read_confirmed(planned).await?;
         let now = Instant::now();
         let enough = found.complete || found.bytes >= u64::from(fetch.min_bytes);
@@ -84,7 +93,7 @@ pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<Re
         reading.wait(watch, wake).await;
     };
     drop(ticket);
-    respond(reading, fetch, plan).await
+    respond(reading, fetch, plan, options.turn).await
 }
 
 /// Parameters for selecting the batches of a fetch.
@@ -208,44 +217,50 @@ impl FetchPlan {
 async fn respond(
     reading: &ReadContext<'_>,
     fetch: &Fetch,
-    plan: FetchPlan,
+    mut plan: FetchPlan,
+    turn: usize,
 ) -> Result<ReadOutput, Error> {
     let share = reading.node.reads.reserve(plan.bytes)?;
     let term = reading.replica.role().term;
     let mut payloads = Vec::new();
     let mut parts: Vec<FetchedPart> = Vec::with_capacity(plan.parts.len());
-    let mut turn = 0;
-    for (requested, part) in fetch.partitions.iter().zip(plan.parts) {
+    // A slow disk cuts the response short, so vary the first partition. The hash prevents a cycle.
+    let first = (turn.wrapping_mul(0x9e37_79b9) >> 16) % plan.parts.len().max(1);
+    plan.parts.rotate_left(first);
+    let mut unyielded = 0;
+    let mut ahead = ReadAhead::of(plan.parts.iter().flat_map(PartitionPlan::batches)).reserved();
+    for (requested, part) in fetch.partitions.iter().cycle().skip(first).zip(plan.parts) {
         let fetched = match part {
             PartitionPlan::Deleted => Err(deleted_error()),
             PartitionPlan::Moved => Err(Error::moved()),
-            PartitionPlan::Queue => {
-                let partition = PartitionId(requested.partition);
-                Err(kontiki_state::Rejection::IsAQueue(partition).into())
-            }
+            PartitionPlan::Queue => Err(IsAQueue(PartitionId(requested.partition)).into()),
             PartitionPlan::Missing => Err(reading.missing_error(requested.partition)),
             PartitionPlan::OutOfRange(state) => Err(out_of_range(requested.offset, &state)),
             PartitionPlan::Read { state, visible } => {
                 let VisibleBatches { batches, mut next, mut aborted } = visible;
-                let (mut count, mut damage) = (0, None);
+                let (mut count, mut damage, planned_next) = (0, None, next);
                 for batch in batches {
                     let base_offset = batch.base_offset;
-                    let bytes = match reading.batch(batch).await {
+                    if ahead.is_late(reading, &batch) {
+                        next = base_offset.max(Offset(requested.offset));
+                        break;
+                    }
+                    let bytes = match ahead.batch(reading, batch).await {
                         Ok(batch) => batch.into_bytes(),
                         Err(error) if error.is_damaged_batch() => {
                             (next, damage) = (base_offset, Some(error));
-                            aborted.retain(|range| range.first_offset < next);
                             break;
                         }
                         Err(error) => return Err(error),
                     };
-                    (count, turn) = (count + 1, turn + bytes.len());
+                    (count, unyielded) = (count + 1, unyielded + bytes.len());
                     payloads.push(share.attach(bytes));
-                    if turn >= YIELD_BYTES {
-                        turn = 0;
+                    if unyielded >= YIELD_BYTES {
+                        unyielded = 0;
                         tokio::task::yield_now().await;
                     }
                 }
+                aborted.retain(|range| next == planned_next || range.first_offset < next);
                 let start = |range: &AbortedRange| (range.producer.0, range.first_offset.0);
                 let fetched = Fetched {
                     high_watermark: state.log_end_offset.0,
@@ -262,7 +277,22 @@ async fn respond(
         };
         parts.push(fetched.into());
     }
-    Ok(ReadOutput { response: Response::Fetched(parts), payloads })
+    Ok(in_request_order(parts, payloads, first))
+}
+
+/// Builds the response from partitions that were read starting at the request's position `first`.
+fn in_request_order(
+    mut parts: Vec<FetchedPart>,
+    mut payloads: Vec<Bytes>,
+    first: usize,
+) -> ReadOutput {
+    parts.rotate_right(first);
+    let batches = parts[..first].iter().map(|part| match part {
+        FetchedPart::Done(fetched) => fetched.batches as usize,
+        FetchedPart::Failed(_) => 0,
+    });
+    payloads.rotate_right(batches.sum());
+    ReadOutput { response: Response::Fetched(parts), payloads }
 }
 
 fn out_of_range(offset: u64, state: &PartitionState) -> Error {

@@ -18,7 +18,7 @@ use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::filters::{YIELD_STEPS, YieldBudget};
 use kontiki_shards::leader_read::{
-    ReadContext, ReadOutput, StorageResult, absent_error, deleted_error, is_purged,
+    ReadAhead, ReadContext, ReadOutput, StorageResult, absent_error, deleted_error, is_purged,
 };
 use kontiki_shards::options::bounds::BATCH_BYTES_MAX;
 use kontiki_shards::wire::{
@@ -75,6 +75,7 @@ pub(super) async fn select(
             let rows = IsolatedView::new(reading.replica, view, space, Isolation::Filtered);
             plan_select(log, rows, select, turn)
         };
+        kontiki_storage::cold::admit(reading.deadline).await;
         let found = reading.read_confirmed(planned).await?;
         let now = Instant::now();
         if !found.parts.is_empty() || now >= until || log.node.is_stopping() {
@@ -169,6 +170,7 @@ async fn respond(
     let mut payloads = Vec::new();
     let mut parts = Vec::with_capacity(plan.parts.len());
     let mut budget = Budget::new(log, plan.bytes_max);
+    let mut ahead = plan.read_ahead();
     for (id, planned) in plan.parts {
         let (from, end, visible) = match planned {
             PartitionPlan::Read { from, end, visible } => (from, end, visible),
@@ -196,11 +198,14 @@ async fn respond(
         };
         let mut damage = None;
         for batch in visible.batches {
+            if ahead.is_late(reading, &batch) {
+                budget.records = 0;
+            }
             if budget.is_spent() {
                 break;
             }
             let next = batch.next_offset();
-            let stored = match reading.batch(batch).await {
+            let stored = match ahead.batch(reading, batch).await {
                 Err(error) if error.is_damaged_batch() => {
                     damage = Some(error);
                     break;
@@ -227,6 +232,16 @@ async fn respond(
         });
     }
     Ok(ReadOutput { response: Response::Selected(parts), payloads })
+}
+
+impl SelectPlan {
+    fn read_ahead(&self) -> ReadAhead {
+        let batches = self.parts.iter().flat_map(|(_, part)| match part {
+            PartitionPlan::Read { visible, .. } => &visible.batches[..],
+            PartitionPlan::Failed(_) => &[],
+        });
+        ReadAhead::of(batches).reserved()
+    }
 }
 
 /// The work that one request may still do.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kontiki_raft::Shard;
 use kontiki_records::BatchBuilder;
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::{ReadContext, StorageResult};
+use kontiki_shards::leader_read::{ReadAhead, ReadContext, StorageResult};
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read::Batch;
@@ -77,6 +77,7 @@ pub(super) async fn load(
     let (mut left, mut damage) = (None, None);
     let mut payloads: Vec<Bytes> = Vec::with_capacity(parts.len());
     let mut placed: Vec<Option<DeliveredMessage>> = vec![None; messages.len()];
+    let mut ahead = read_ahead(&parts, limit);
     for (batch, mut wanted) in parts {
         let share = match &all {
             Some(share) => share.clone(),
@@ -92,7 +93,7 @@ pub(super) async fn load(
         let append_time_ms = batch.row.append_time;
         let offsets = batch.base_offset.0..batch.next_offset().0;
         let count = offsets.end - offsets.start;
-        let stored = match reading.batch(batch).await {
+        let stored = match ahead.batch(reading, batch).await {
             Err(error) if error.is_damaged_batch() => {
                 left = wanted.first().map(|(_, at)| messages[*at].offset);
                 damage = Some((offsets, error));
@@ -131,6 +132,17 @@ pub(super) async fn load(
     Ok(MessageRecords { messages: placed.into_iter().flatten().collect(), payloads, left, damage })
 }
 
+/// Plans to read the batches whose wanted records are likely to fit in `limit`.
+fn read_ahead(parts: &[BatchSelection], limit: Option<u64>) -> ReadAhead {
+    let mut bytes = 0;
+    let fitting = parts.iter().take_while(|(Batch { row, .. }, wanted)| {
+        bytes += (row.payload.len() * wanted.len()) as u64 / u64::from(row.record_count.max(1));
+        limit.is_none_or(|limit| bytes <= limit)
+    });
+    let ahead = ReadAhead::of(fitting.map(|(batch, _)| batch));
+    if limit.is_none() { ahead.reserved() } else { ahead }
+}
+
 /// Returns the batches that contain the messages, in request order, or in offset order for a FIFO
 /// queue.
 async fn find(
@@ -151,6 +163,7 @@ async fn find(
         let erased = erased_among(view, space, queue, &batches, &offsets)?;
         Ok((batches, erased))
     };
+    kontiki_storage::cold::admit(reading.deadline).await;
     let (mut batches, erased) = reading.check_corruption(reading.read_rows(find)).await?;
     batches.sort_by_key(|batch| batch.base_offset);
     batches.dedup_by_key(|batch| batch.base_offset);
