@@ -4,25 +4,28 @@
 //! Modules: `node` (one node), `net` (its connections), `clock` (its clock), `operator` (admin
 //! requests), `links` (network partitions), `health` (health checks), `dump` (disk contents),
 //! `logs` (log capture), `outages` (when nodes were down or cut off), `addresses` (peer address
-//! resolution), `capacity` (small disks), `payloads` (unreadable payloads) and `clients` (their
-//! hosts).
+//! resolution), `capacity` (small disks), `payloads` (unreadable payloads), `clients` (their
+//! hosts), and `dialer`, `network` and `socket` (connections between nodes, and their bandwidth).
 
 mod addresses;
 mod capacity;
 mod clients;
 mod clock;
+mod dialer;
 mod dump;
 mod health;
 mod links;
 mod logs;
 mod net;
+mod network;
 mod node;
 mod operator;
 mod outages;
 mod payloads;
+mod socket;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kontiki_storage::memory::CrashRetention;
@@ -32,6 +35,7 @@ pub use self::addresses::Addresses;
 pub use self::clients::ClientHost;
 pub use self::logs::capture as capture_logs;
 pub use self::net::{Connector, TracedStream};
+pub use self::network::{Blackhole, Direction, Network, Role, Scope};
 pub use self::node::{AMQP_PORT, CLIENT_PORT, KAFKA_PORT, Node, PEER_PORT, Probes, host};
 pub use self::operator::{AdminCommand, Operator};
 use crate::check::{Incident, Observation, Outage, ScenarioRecord};
@@ -45,6 +49,10 @@ pub const TICK: Duration = Duration::from_millis(1);
 
 /// Maximum number of entries that a healthy replica may lag behind while clients are writing.
 pub const LAG_MAX: u64 = 100;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The way in which a node's process is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,6 +109,8 @@ pub struct Cluster {
     pub outages: Vec<Outage>,
     /// The peer addresses of the nodes.
     pub addresses: Addresses,
+    /// The connections between the nodes.
+    pub network: Network,
     /// The result of the run's scripted fault, if it has one. Set once that fault scenario has
     /// ended.
     pub scenario: Option<ScenarioRecord>,
@@ -144,6 +154,7 @@ impl Cluster {
             observations: Vec::new(),
             outages: Vec::new(),
             addresses: Addresses::default(),
+            network: Network::default(),
             scenario: None,
             lingering: params.keeps_removed_nodes.then(Vec::new),
             links: links::Links::default(),
@@ -161,9 +172,7 @@ impl Cluster {
 
     /// Adds a node that either bootstraps the cluster with the other initial nodes or joins it.
     pub fn add_node(&mut self, id: u32, bootstraps: bool) {
-        let node =
-            Node::new(id, &self.params, bootstraps, &self.trace, &self.probes, &self.addresses);
-        let node = Arc::new(node);
+        let node = Arc::new(Node::new(id, bootstraps, self));
         self.nodes.insert(id, Arc::clone(&node));
         self.sim.host(host(id), move || Arc::clone(&node).run_process());
     }
@@ -177,6 +186,7 @@ impl Cluster {
         let now = self.sim.elapsed() + TICK;
         crate::entropy::set_now(now);
         self.trace.set_now(u64::try_from(now.as_millis()).expect("simulated time fits in u64"));
+        self.transmit();
         self.sim.step().map_err(|error| error.to_string())?;
         self.observe_outages();
         let exiting: Vec<(u32, String)> = self
@@ -274,6 +284,7 @@ impl Cluster {
         let is_kill = mode == StopMode::Killed;
         if !is_kill {
             self.set_isolated(&name, &others, true);
+            self.network.power_off(id);
         }
         self.nodes[&id].clear_process_state();
         self.sim.crash(name.as_str());

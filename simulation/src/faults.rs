@@ -6,6 +6,7 @@
 
 mod addresses;
 mod clocks;
+mod connections;
 mod copies;
 mod corruption;
 mod crash;
@@ -15,6 +16,7 @@ mod flap;
 mod identity;
 mod leases;
 mod members;
+mod order;
 mod partition;
 mod rolling;
 mod scenario;
@@ -117,6 +119,10 @@ pub const KINDS: &[FaultKind] = &[
     corruption::DAMAGED_BATCHES,
     copies::INTERRUPTED_COPY,
     rolling::ROLLING_RESTART,
+    connections::RESET,
+    connections::BLACKHOLE,
+    order::LATE_FOLLOWERS,
+    order::SLOW_HANDOVER,
     SCENARIO,
 ];
 

@@ -3,9 +3,11 @@
 
 mod consumers;
 mod growth;
+mod kinds;
 mod leases;
 mod mixed;
 mod moves;
+mod overload;
 mod scenario;
 mod script;
 mod settings;
@@ -17,10 +19,11 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
+use self::kinds::{kinds, suits_compaction};
 pub use self::script::Script;
 pub use self::sizes::MessageSizes;
 use crate::entropy::derive_seed;
-use crate::faults::{KINDS, SCENARIO, Scenario};
+use crate::faults::Scenario;
 use crate::workload::{Suite, Workload};
 
 /// A selection of fault kinds, fault rates and workloads.
@@ -72,6 +75,10 @@ pub enum Profile {
     Growth,
     /// Partitions move between shards, with the faults of another profile that the seed selects.
     Moves,
+    /// No faults, but full links and slow reads, with default settings.
+    Overload,
+    /// Pipelined writes, while followers are late or a slow leader transfers its leadership.
+    Order,
 }
 
 /// The profiles that lend their faults and settings to a profile that runs only one suite.
@@ -120,6 +127,8 @@ impl Profile {
             Self::Schemas => "schemas",
             Self::Growth => "growth",
             Self::Moves => "moves",
+            Self::Overload => "overload",
+            Self::Order => "order",
         }
     }
 
@@ -150,11 +159,13 @@ impl Profile {
             Self::Schemas => "schemas and tracking only, with the faults of each profile in turn",
             Self::Growth => "shards and nodes are added, with the faults of each profile in turn",
             Self::Moves => "partitions move between shards, with the faults of each profile",
+            Self::Overload => "no faults, but full links and slow reads, with default settings",
+            Self::Order => "pipelined writes, with late followers or transfers by a slow leader",
         }
     }
 
     /// All profiles.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 23] = [
         Self::Calm,
         Self::Default,
         Self::Nemesis,
@@ -176,6 +187,8 @@ impl Profile {
         Self::Schemas,
         Self::Growth,
         Self::Moves,
+        Self::Overload,
+        Self::Order,
     ];
 
     /// Returns the profile to run for a seed. This is `self`, except that `swarm` runs a
@@ -255,6 +268,8 @@ pub struct SeedParams {
     pub scenario: Option<Scenario>,
     /// Whether faults follow each other at fixed times, and prefer the first data shard's leader.
     pub is_scripted: bool,
+    /// Whether nothing fails in the run, so that no shard may change its leader.
+    pub keeps_leaders: bool,
     /// Average time between two injected faults.
     pub fault_interval_ms: u64,
     /// Duration of the part of a run in which clients send requests and faults are injected.
@@ -265,6 +280,12 @@ pub struct SeedParams {
     pub latency_max: Duration,
     /// HTTP/2 stream window between peers, which limits the bytes per round trip.
     pub peer_window_bytes: u32,
+    /// The bandwidth between a node and all its peers, in each direction.
+    pub link_bytes_per_ms: usize,
+    /// The keepalive interval and timeout of control connections.
+    pub keepalive_ms: (u64, u64),
+    /// Duration of a disk read that misses the cache.
+    pub read_ms: u64,
     /// Duration of a disk sync.
     pub sync_ms: u64,
     /// Size of a payload segment.
@@ -333,6 +354,11 @@ impl SeedParams {
             Profile::Identity => {
                 Self { work_ms: work_ms(15_000), ..params.with_replaced_disks(node_count) }
             }
+            Profile::Overload => Self { work_ms: work_ms(12_000), ..params.with_overload() },
+            Profile::Order => {
+                let kind = if seed.is_multiple_of(2) { "late-followers" } else { "slow-handover" };
+                Self { work_ms: work_ms(12_000), ..params.with_pipelines(kind) }
+            }
             Profile::Restore => {
                 Self { work_ms: work_ms(10_000), clients: vec![Workload::Restorer], ..params }
             }
@@ -363,8 +389,8 @@ impl SeedParams {
         let kinds = kinds(profile, &mut rng);
         let latency_max = *[2, 4, 10, 30].choose(&mut rng).expect("the list is not empty");
         let fault_interval_ms = match profile {
-            Profile::Calm | Profile::Default => 4_000,
-            Profile::Nemesis | Profile::Liveness => 1_000,
+            Profile::Calm | Profile::Default | Profile::Overload => 4_000,
+            Profile::Nemesis | Profile::Liveness | Profile::Order => 1_000,
             Profile::Disk | Profile::Membership | Profile::Leases | Profile::Restore => 3_000,
             Profile::Groups
             | Profile::Consumers
@@ -394,11 +420,15 @@ impl SeedParams {
             kinds,
             scenario: None,
             is_scripted: false,
+            keeps_leaders: false,
             fault_interval_ms,
             work_ms: duration_ms.unwrap_or(30_000),
             latency_min: Duration::from_micros(500),
             latency_max: Duration::from_millis(latency_max),
             peer_window_bytes: 4 << 20,
+            link_bytes_per_ms: 1 << 20,
+            keepalive_ms: (500, 500),
+            read_ms: 0,
             sync_ms: rng.random_range(1..=8),
             segment_bytes: *[128 << 10, 256 << 10, 1 << 20]
                 .choose(&mut rng)
@@ -453,7 +483,10 @@ impl SeedParams {
     /// Whether the nodes must serve the Kafka protocol.
     #[must_use]
     pub fn has_kafka_clients(&self) -> bool {
-        self.clients.contains(&Workload::KafkaTransactions)
+        use Workload::{BulkProducer, KafkaTransactions, PipelinedKafkaProducer};
+        [KafkaTransactions, PipelinedKafkaProducer, BulkProducer]
+            .iter()
+            .any(|it| self.clients.contains(it))
     }
 
     /// Returns how many nodes may be affected by faults at the same time. It is usually one, which
@@ -481,73 +514,11 @@ impl SeedParams {
             | Profile::Events
             | Profile::Schemas
             | Profile::Growth
+            | Profile::Overload
+            | Profile::Order
             | Profile::Moves => 1,
         }
     }
-}
-
-fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
-    let all = KINDS.iter().filter(|kind| !kind.dedicated).map(|kind| kind.name);
-    match profile {
-        // `calm` has no faults. The fault of `identity` is chosen later, in `with_replaced_disks`.
-        Profile::Calm | Profile::Identity => Vec::new(),
-        Profile::Conservation => vec![
-            "partition",
-            "split",
-            "one-way-partition",
-            "crash",
-            "power-loss",
-            "slow-disk",
-            "remove-node",
-            "transfer-leadership",
-        ],
-        Profile::Consumers => consumers::KINDS.to_vec(),
-        Profile::Liveness => vec![SCENARIO.name],
-        Profile::Restore => vec!["partition", "restart", "power-loss"],
-        Profile::Default
-        | Profile::Amqp
-        | Profile::Transactions
-        | Profile::KafkaTransactions
-        | Profile::Events
-        | Profile::Schemas
-        | Profile::Growth
-        | Profile::Moves => all.collect(),
-        Profile::Compaction => all.filter(|name| suits_compaction(name)).collect(),
-        Profile::Nemesis | Profile::Groups => KINDS
-            .iter()
-            .filter(|kind| !kind.loses_data && !kind.dedicated)
-            .map(|k| k.name)
-            .collect(),
-        Profile::Disk => {
-            let extra = ["crash", "power-loss", "cluster-power-loss", "partition"];
-            let is_disk_fault =
-                |kind: &&crate::faults::FaultKind| kind.disk || extra.contains(&kind.name);
-            KINDS.iter().filter(is_disk_fault).map(|kind| kind.name).collect()
-        }
-        Profile::Membership => {
-            let extra = ["crash", "power-loss", "partition", "one-way-partition", "lost-disk"];
-            let is_membership_fault =
-                |kind: &&crate::faults::FaultKind| kind.membership || extra.contains(&kind.name);
-            KINDS.iter().filter(is_membership_fault).map(|kind| kind.name).collect()
-        }
-        Profile::Leases => {
-            let extra = ["restart", "partition", "one-way-partition", "transfer-leadership"];
-            let is_lease_fault =
-                |kind: &&crate::faults::FaultKind| kind.leases || extra.contains(&kind.name);
-            KINDS.iter().filter(is_lease_fault).map(|kind| kind.name).collect()
-        }
-        Profile::Swarm => {
-            let fraction = rng.random_range(0.2..0.8);
-            let chosen: Vec<_> = all.filter(|_| rng.random_bool(fraction)).collect();
-            if chosen.is_empty() { vec!["power-loss"] } else { chosen }
-        }
-    }
-}
-
-/// Whether a kind of fault may be combined with the clients of compacted topics. A wrong clock
-/// could expire a tombstone during a short read.
-fn suits_compaction(kind: &str) -> bool {
-    !kind.starts_with("clock-")
 }
 
 fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Workload> {

@@ -161,6 +161,7 @@ impl Run {
         self.grow()?;
         let begin = self.cluster.now();
         self.nemesis = Nemesis::new(&self.cluster.params, begin, &spec.drop);
+        self.evidence.load = self.cluster.params.load_record(begin);
         announce(&self.plan());
         if let Some(scenario) = self.cluster.params.scenario {
             self.run_scenario(scenario)?;
@@ -217,6 +218,7 @@ impl Run {
         if now.is_multiple_of(POLL_MS) {
             self.poll_cluster();
             self.check_identity()?;
+            self.check_reads()?;
             self.poll_restore();
             self.observe_moves();
         }
@@ -253,6 +255,18 @@ impl Run {
         self.cluster.observe_members();
         self.evidence.observations.clone_from(&self.cluster.observations);
         (check::ONE_CLUSTER.run)(&self.evidence)
+    }
+
+    /// Fails the run if a node has waited for a disk read on its runtime.
+    fn check_reads(&self) -> Result<(), Violation> {
+        for (id, node) in &self.cluster.nodes {
+            let blocked = node.disk().faults().take_blocked();
+            if !blocked.is_zero() {
+                let text = format!("disk reads blocked all tasks of n{id} for {blocked:?}");
+                return Err(violation_of("blocking-read", text, self.cluster.now()));
+            }
+        }
+        Ok(())
     }
 
     /// If the cluster was bootstrapped with a single node, spreads its shards over the nodes that

@@ -52,6 +52,8 @@ use self::amqp::connected;
 pub use self::direct::DirectClient;
 pub use self::groups::{DrainProgress, drain_groups};
 pub use self::load::BALLAST_RECORDS;
+pub use self::pipelined::kafka::BULK_RECORD_BYTES;
+use self::pipelined::kafka::{BULK, SMALL};
 pub use self::queue_receive::drain;
 pub use self::restore_state::{RestorePhase, RestoreState};
 pub use self::setup::{final_logs, set_up};
@@ -182,6 +184,10 @@ pub enum Workload {
     PartitionMover,
     /// Produces on a stream, with many records in flight and without sequence numbers.
     PipelinedProducer,
+    /// Like `PipelinedProducer`, on a Kafka connection.
+    PipelinedKafkaProducer,
+    /// Keeps megabytes in flight on a Kafka connection.
+    BulkProducer,
     /// Copies a log with gaps into a mirror through two links, and promotes it.
     MirrorLinks,
 }
@@ -398,6 +404,8 @@ pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
         Workload::PartitionMover => Box::pin(moves::run(context)).await?,
         Workload::MirrorLinks => Box::pin(mirror::run(context)).await?,
         Workload::PipelinedProducer => Box::pin(pipelined::run(context)).await,
+        Workload::PipelinedKafkaProducer => Box::pin(pipelined::kafka::run(context, &SMALL)).await,
+        Workload::BulkProducer => Box::pin(pipelined::kafka::run(context, &BULK)).await,
     }
     Ok(())
 }

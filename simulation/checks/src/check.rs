@@ -9,6 +9,7 @@ mod attempts_exact;
 mod catalog_linearizable;
 mod channels;
 mod compaction_keeps_latest;
+mod connection_order;
 mod consumers;
 mod dead_lettered_everywhere;
 mod deleted_stay_deleted;
@@ -58,6 +59,7 @@ mod same_state_at_same_index;
 #[cfg(test)]
 mod sample;
 mod schemas;
+mod stable_under_load;
 mod subscription_complete;
 mod subscription_history;
 mod subscription_in_order;
@@ -80,6 +82,7 @@ pub use self::liveness_during_faults::{LIVENESS_DURING_FAULTS, ScenarioRecord};
 pub use self::moves_finish::{MOVES_FINISH, MoveRecord, MovedPartition, PartitionCopy};
 pub use self::one_cluster::{ONE_CLUSTER, Observation};
 pub use self::outages::Outage;
+pub use self::stable_under_load::LoadRecord;
 use crate::history::{FetchedRecord, History, Ms, OpId, PartitionName};
 
 /// The final contents of a partition, as read by a client after the cluster has recovered.
@@ -242,6 +245,8 @@ pub struct Evidence {
     /// The record of the scripted fault scenario. Only simulations with the `liveness` profile have
     /// one.
     pub scenario: Option<ScenarioRecord>,
+    /// The work phase, if nothing fails in it.
+    pub load: Option<LoadRecord>,
     /// The backup and restore. Only simulations with the `restore` profile have one.
     pub restore: Option<RestoreRecord>,
     /// How the cluster recovered after all faults had ended.

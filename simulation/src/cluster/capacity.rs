@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kontiki_raft::mutant::{self, Mutant};
 use kontiki_storage::Error;
 use kontiki_storage::id::{SegmentId, ShardId};
 use kontiki_storage::memory::MemoryPayloads;
@@ -34,6 +35,17 @@ impl Payloads for BoundedPayloads {
 
     fn read(&self, location: PayloadLocation) -> Result<Bytes, Error> {
         self.store.read(location)
+    }
+
+    fn read_cached(&self, location: PayloadLocation) -> Option<Bytes> {
+        if mutant::is(Mutant::ReadOnRuntime) {
+            return self.store.read(location).ok();
+        }
+        self.store.read_cached(location)
+    }
+
+    fn load(&self, locations: Vec<PayloadLocation>) -> BoxFuture<'_, Vec<Result<Bytes, Error>>> {
+        self.store.load(locations)
     }
 
     fn pin(&self) -> SegmentPin {

@@ -2,9 +2,10 @@
 //! cut it has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{Cluster, host};
+use super::{Blackhole, Cluster, host};
 
 /// Above this latency, a round trip can outlast the keepalive timeout and break its connection.
 const RELIABLE_LATENCY_MAX: Duration = Duration::from_millis(250);
@@ -18,6 +19,10 @@ pub(super) struct Links {
     slow: BTreeMap<String, bool>,
     /// Whether each host loses messages.
     lossy: BTreeMap<String, bool>,
+    /// The blackholes, each with the number of its fault.
+    blackholes: Vec<(usize, Blackhole)>,
+    /// The nodes whose connections are blocked or reset, by the number of the fault.
+    disrupted: BTreeMap<usize, u32>,
 }
 
 impl Links {
@@ -31,11 +36,34 @@ impl Links {
     pub(super) fn is_unreliable(&self, one: u32, other: u32) -> bool {
         let is_degraded =
             |node| [&self.slow, &self.lossy].iter().any(|it| it.get(&host(node)) == Some(&true));
-        self.is_cut(one, other) || is_degraded(one) || is_degraded(other)
+        let is_disrupted = self.disrupted.values().any(|node| [one, other].contains(node));
+        is_disrupted || self.is_cut(one, other) || is_degraded(one) || is_degraded(other)
     }
 }
 
 impl Cluster {
+    /// Lets the links between nodes transmit for one step.
+    pub(super) fn transmit(&self) {
+        let Links { cut, blackholes, .. } = &self.links;
+        let is_cut = |from, to| !cut.is_empty() && cut.contains_key(&(host(from), host(to)));
+        let (interval_ms, timeout_ms) = self.params.keepalive_ms;
+        // An idle connection sends nothing before its next ping.
+        let ack_timeout_ms = 2 * interval_ms + timeout_ms;
+        self.network.step(self.params.link_bytes_per_ms, ack_timeout_ms, blackholes, is_cut);
+    }
+
+    /// Blocks some connections, on behalf of a fault.
+    pub fn block(&mut self, blackhole: Blackhole, fault: usize) {
+        self.links.disrupted.insert(fault, blackhole.node);
+        self.links.blackholes.push((fault, blackhole));
+    }
+
+    /// Resets a node's connection that was opened from `origin`, on behalf of a fault.
+    pub fn reset_connection(&mut self, node: u32, origin: SocketAddr, fault: usize) {
+        self.links.disrupted.insert(fault, node);
+        self.network.reset(origin);
+    }
+
     /// Drops all traffic from one host to another, on behalf of a fault.
     pub fn cut(&mut self, from: &str, to: &str, fault: usize) {
         let direction = (from.to_owned(), to.to_owned());
@@ -46,8 +74,10 @@ impl Cluster {
         faults.insert(fault);
     }
 
-    /// Undoes the link cuts of `fault`. A link stays cut if another fault has also cut it.
+    /// Undoes the cuts and blackholes of `fault`. Those of other faults remain.
     pub fn heal_links(&mut self, fault: usize) {
+        self.links.disrupted.remove(&fault);
+        self.links.blackholes.retain(|(number, _)| *number != fault);
         let sim = &self.sim;
         self.links.cut.retain(|(from, to), faults| {
             if faults.remove(&fault) && faults.is_empty() {
@@ -101,6 +131,8 @@ impl Cluster {
 
     /// Reopens all links and resets their latency and loss rate.
     pub(super) fn repair_links(&mut self) {
+        self.links.disrupted.clear();
+        self.links.blackholes.clear();
         for (from, to) in std::mem::take(&mut self.links.cut).into_keys() {
             self.sim.repair_oneway(from.as_str(), to.as_str());
         }

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -13,15 +13,46 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 use tonic::transport::{Channel, Endpoint, Uri};
 use turmoil::net::{TcpListener, TcpStream};
 
-use super::Addresses;
+use super::socket::Socket;
+use super::{Addresses, Network, Role};
 use crate::trace::{Event, Trace};
 
 /// A connection that records the size and checksum of each read in the trace.
 pub struct TracedStream {
     stream: TcpStream,
+    /// Only connections between nodes have a limited bandwidth.
+    socket: Option<Socket>,
     from: Arc<str>,
     to: Arc<str>,
     trace: Trace,
+}
+
+impl TracedStream {
+    /// Adds a connection that `node` has accepted from another node to their network.
+    pub(super) fn accepted_on(self, network: &Network, node: u32) -> Self {
+        let origin = self.stream.peer_addr().expect("an accepted stream has a peer");
+        let from = self.from[1..].parse().expect("only nodes connect to the peer port");
+        Self { socket: Some(network.accept(origin, from, node)), ..self }
+    }
+
+    /// Reads the bytes that the link has transmitted.
+    fn poll_transmitted(
+        &mut self,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let Some(socket) = &self.socket else {
+            return Pin::new(&mut self.stream).poll_read(cx, buf);
+        };
+        let peeked = self.stream.poll_peek(cx, &mut ReadBuf::new(&mut [0]));
+        let limit = ready!(socket.poll_readable(cx, peeked))?.min(buf.remaining());
+        let mut part = ReadBuf::new(buf.initialize_unfilled_to(limit));
+        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut part))?;
+        let bytes = part.filled().len();
+        socket.consume(bytes);
+        buf.advance(bytes);
+        Poll::Ready(Ok(()))
+    }
 }
 
 impl AsyncRead for TracedStream {
@@ -31,7 +62,7 @@ impl AsyncRead for TracedStream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
+        let polled = self.poll_transmitted(cx, buf);
         if let Poll::Ready(Ok(())) = polled {
             let bytes = &buf.filled()[before..];
             self.trace.add(Event::Message {
@@ -51,7 +82,12 @@ impl AsyncWrite for TracedStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        let Self { stream, socket, .. } = &mut *self;
+        let write = |cx: &mut Context<'_>, bytes: &[u8]| Pin::new(stream).poll_write(cx, bytes);
+        match socket {
+            Some(socket) => socket.poll_write(cx, bytes, write),
+            None => write(cx, bytes),
+        }
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -81,6 +117,7 @@ type DialFuture = Pin<Box<dyn Future<Output = io::Result<TokioIo<TracedStream>>>
 pub struct Connector {
     own: Arc<str>,
     addresses: Addresses,
+    network: Option<(Network, Role)>,
     trace: Trace,
 }
 
@@ -93,7 +130,7 @@ impl std::fmt::Debug for Connector {
 impl Connector {
     /// Creates a connector for the host named `own`.
     pub fn new(own: &str, trace: Trace) -> Self {
-        Self { own: own.into(), addresses: Addresses::default(), trace }
+        Self { own: own.into(), addresses: Addresses::default(), network: None, trace }
     }
 
     /// Resolves addresses through `addresses`, so that faults can redirect a node's peer
@@ -101,6 +138,11 @@ impl Connector {
     #[must_use]
     pub fn with_addresses(self, addresses: Addresses) -> Self {
         Self { addresses, ..self }
+    }
+
+    /// Adds this node's connections to the network between nodes.
+    pub(super) fn on_network(self, network: Network, role: Role) -> Self {
+        Self { network: Some((network, role)), ..self }
     }
 
     fn service(
@@ -132,7 +174,10 @@ impl Connector {
         let address = self.addresses.resolve(address);
         let stream = TcpStream::connect(address.as_str()).await?;
         let (from, to) = (Arc::from(address), Arc::clone(&self.own));
-        Ok(TracedStream { stream, from, to, trace: self.trace.clone() })
+        let origin = stream.local_addr()?;
+        let socket = self.network.as_ref().map(|(network, role)| network.attach(origin, *role));
+        let socket = socket.map(|it| it.ok_or(io::ErrorKind::ConnectionReset)).transpose()?;
+        Ok(TracedStream { stream, socket, from, to, trace: self.trace.clone() })
     }
 
     /// Returns a gRPC channel that connects on first use.
@@ -166,7 +211,8 @@ pub async fn listen(
     Ok(futures_util::stream::unfold((listener, own, trace), |(listener, own, trace)| async move {
         let accepted = listener.accept().await.map(|(stream, peer)| {
             let from = turmoil::reverse_lookup(peer.ip()).unwrap_or_default();
-            TracedStream { stream, from: from.into(), to: Arc::clone(&own), trace: trace.clone() }
+            let (from, to) = (from.into(), Arc::clone(&own));
+            TracedStream { stream, socket: None, from, to, trace: trace.clone() }
         });
         Some((accepted, (listener, own, trace)))
     }))

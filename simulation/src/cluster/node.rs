@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _};
 use kontiki_amqp::{Gateway, Registry, serve_connection};
 use kontiki_broker::{Broker, BrokerConfig};
 use kontiki_gateway::peer_info::PeerInfo;
-use kontiki_raft::Dialer;
 use kontiki_state::catalog::{DiskId, FeatureRange, KAFKA_LISTENER, NodeSpec};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
-use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads};
-use tonic::transport::{Channel, Endpoint, Server};
+use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads, ReadLatency};
+use tonic::transport::Server;
 
-use super::Addresses;
 use super::capacity::BoundedPayloads;
 use super::clock::NodeClock;
+use super::dialer::{DATA_KEEPALIVE_FACTOR, PeerDialer};
 use super::net::{Connector, TracedStream, listen};
+use super::{Addresses, Cluster, Network, lock};
 use crate::check::{Probe, ReplicaEvent};
 use crate::entropy::derive_seed;
 use crate::profile::SeedParams;
@@ -32,6 +32,9 @@ pub const AMQP_PORT: u16 = 5672;
 pub const KAFKA_PORT: u16 = 9092;
 /// Port for other nodes.
 pub const PEER_PORT: u16 = 9641;
+
+/// The share of payloads that a node with slow reads does not have in its cache.
+const COLD_PERCENT: u8 = 50;
 
 /// Returns the name of a node's host.
 pub fn host(node: u32) -> String {
@@ -62,26 +65,17 @@ pub struct Node {
     opening_ms: AtomicU64,
     params: Arc<SeedParams>,
     addresses: Addresses,
+    network: Network,
     bootstrap_nodes: Vec<u32>,
     join: Vec<String>,
     trace: Trace,
     probes: Probes,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Node {
     /// Creates a node that either bootstraps a cluster with the other initial nodes or joins one.
-    pub fn new(
-        id: u32,
-        params: &Arc<SeedParams>,
-        bootstraps: bool,
-        trace: &Trace,
-        probes: &Probes,
-        addresses: &Addresses,
-    ) -> Self {
+    pub fn new(id: u32, bootstraps: bool, cluster: &Cluster) -> Self {
+        let Cluster { params, trace, probes, addresses, network, .. } = cluster;
         let (bootstrap_nodes, join) = if bootstraps {
             ((1..=params.bootstrap_nodes).collect(), Vec::new())
         } else {
@@ -100,6 +94,7 @@ impl Node {
             opening_ms: AtomicU64::new(0),
             params: Arc::clone(params),
             addresses: addresses.clone(),
+            network: network.clone(),
             bootstrap_nodes,
             join,
             trace: trace.clone(),
@@ -121,6 +116,11 @@ impl Node {
 
     /// Replaces the disk. The node must be stopped.
     pub fn set_disk(&self, disk: Disk) {
+        disk.faults().set_read_latency(ReadLatency {
+            delay: Duration::from_millis(self.params.read_ms),
+            miss_percent: if self.params.read_ms == 0 { 0 } else { COLD_PERCENT },
+            seed: derive_seed(self.params.seed, &format!("cache {}", self.id)),
+        });
         *lock(&self.disk) = disk;
         self.set_sync_ms(self.params.sync_ms);
     }
@@ -196,15 +196,20 @@ impl Node {
         };
         let clients =
             kontiki_grpc::routes(broker.clone(), &grpc, None, &kontiki_definitions::Handler);
+        let (interval_ms, timeout_ms) = self.params.keepalive_ms;
         let mut peer_server = Server::builder()
             .initial_stream_window_size(self.params.peer_window_bytes)
             .initial_connection_window_size(16 << 20)
-            .http2_keepalive_interval(Some(KEEPALIVE))
-            .http2_keepalive_timeout(Some(KEEPALIVE));
+            .http2_keepalive_interval(Some(Duration::from_millis(interval_ms)))
+            .http2_keepalive_timeout(Some(Duration::from_millis(
+                timeout_ms * DATA_KEEPALIVE_FACTOR,
+            )));
         let mut client_server = kontiki_grpc::configure(Server::builder(), &grpc);
         let name = host(self.id);
         let incoming = |port| listen(&name, port, self.trace.clone());
         let peers_in = incoming(PEER_PORT).await.map_err(|error| error.to_string())?;
+        let peers_in =
+            peers_in.map(|stream| stream.map(|it| it.accepted_on(&self.network, self.id)));
         let clients_in = incoming(CLIENT_PORT).await.map_err(|error| error.to_string())?;
         let amqp_in = incoming(AMQP_PORT).await.map_err(|error| error.to_string())?;
         if self.params.has_kafka_clients() {
@@ -248,7 +253,8 @@ impl Node {
             (u128::from(half("high")) << 64 | u128::from(half("low"))).to_be_bytes()
         };
         let options = kontiki_storage::memory::Options { segment_bytes: self.params.segment_bytes };
-        let connector = Connector::new(&host(self.id), self.trace.clone());
+        let connector = Connector::new(&host(self.id), self.trace.clone())
+            .with_addresses(self.addresses.clone());
         let bootstrap_nodes =
             self.bootstrap_nodes.iter().map(|id| (NodeId(*id), self.addresses.advertised(*id)));
         let store = MemoryPayloads::open(&disk, options);
@@ -257,7 +263,7 @@ impl Node {
             spec: self.spec(),
             engine: MemoryEngine::open(&disk),
             payloads: Arc::new(BoundedPayloads { store, capacity: Arc::clone(&self.capacity) }),
-            dialer: Arc::new(PeerDialer::new(connector.with_addresses(self.addresses.clone()))),
+            dialer: Arc::new(PeerDialer::new(connector, &self.network, &self.params)),
             clock: Arc::new(move || clock.now_ms()),
             random: Arc::new(random),
             fatal: Arc::new(move |error| {
@@ -314,47 +320,6 @@ async fn serve_kafka(host: String, broker: Broker, trace: Trace) {
             let (gateway, peer) = (Arc::clone(&gateway), PeerInfo::default());
             tokio::spawn(kontiki_kafka::serve_connection(gateway, Box::new(stream), peer));
         }
-    }
-}
-
-const KEEPALIVE: Duration = Duration::from_millis(500);
-
-/// Dials other nodes with one channel per address, as in production.
-struct PeerDialer {
-    connector: Connector,
-    channels: Mutex<BTreeMap<String, Channel>>,
-}
-
-impl PeerDialer {
-    fn new(connector: Connector) -> Self {
-        Self { connector, channels: Mutex::default() }
-    }
-
-    fn channel(&self, address: &str) -> Channel {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .expect("node addresses are valid host:port pairs")
-            .connect_timeout(KEEPALIVE)
-            .http2_keep_alive_interval(KEEPALIVE)
-            .keep_alive_timeout(KEEPALIVE)
-            .keep_alive_while_idle(true)
-            .initial_stream_window_size(4 << 20)
-            .initial_connection_window_size(16 << 20);
-        self.connector.lazy_channel(&endpoint)
-    }
-}
-
-impl Dialer for PeerDialer {
-    fn dial_dedicated(&self, address: &str) -> Channel {
-        self.channel(address)
-    }
-
-    fn dial(&self, address: &str) -> Channel {
-        let mut channels = lock(&self.channels);
-        channels.entry(address.to_owned()).or_insert_with(|| self.channel(address)).clone()
-    }
-
-    fn evict(&self, address: &str) {
-        lock(&self.channels).remove(address);
     }
 }
 

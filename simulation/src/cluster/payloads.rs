@@ -3,7 +3,7 @@
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef, Payloads as _};
 use kontiki_storage::row::BatchRow;
-use kontiki_storage::{Error, Family, key};
+use kontiki_storage::{Error, Family, blocking, key};
 
 use super::Cluster;
 
@@ -25,7 +25,7 @@ impl Cluster {
                 for (row_key, value) in view.scan(Family::State, range, Order::Forward, all)? {
                     if key::owns_payload(&row_key)
                         && let PayloadRef::Stored(location) = BatchRow::decode(&value)?.payload
-                        && store.read(location).is_err()
+                        && blocking::run(|| store.read(location)).is_err()
                     {
                         unreadable.push(location);
                     }

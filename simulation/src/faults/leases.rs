@@ -225,14 +225,14 @@ impl Fault for LeaderRemoved {
 }
 
 /// A shard, its leader's node, and the nodes of its other voters.
-struct ShardVoters {
-    shard: u32,
-    leader: u32,
-    others: Vec<u32>,
+pub(super) struct ShardVoters {
+    pub(super) shard: u32,
+    pub(super) leader: u32,
+    pub(super) others: Vec<u32>,
 }
 
 /// Picks a random shard (the catalog 10% of the time). Fails if it has no leader or no other voter.
-fn pick_shard(cluster: &Cluster, rng: &mut SmallRng) -> Result<ShardVoters, String> {
+pub(super) fn pick_shard(cluster: &Cluster, rng: &mut SmallRng) -> Result<ShardVoters, String> {
     let shards = cluster.shards;
     let shard = if rng.random_bool(0.1) { 0 } else { rng.random_range(1..=shards) };
     let leader = cluster.leader(shard).ok_or("the shard has no leader")?;

@@ -18,7 +18,7 @@ use super::corruption::read_error;
 use super::partition::cut_all_but;
 use super::{DEFAULTS, Fault, FaultKind};
 use crate::check::{ReplicaEvent, ScenarioRecord};
-use crate::cluster::{AdminCommand, Cluster, LAG_MAX, StopMode};
+use crate::cluster::{AdminCommand, Blackhole, Cluster, Direction, LAG_MAX, Scope, StopMode};
 use crate::history::Ms;
 use crate::workload::{BALLAST_RECORDS, Suite, Topics, Workload};
 
@@ -73,10 +73,14 @@ pub enum Scenario {
     LeaderWithLearner,
     /// A voter's node stays down until the autopilot has replaced its replicas, and then returns.
     LostNode,
+    /// The leader's heartbeats pass, but no byte of its entries does.
+    BlockedData,
+    /// The leader's entries pass, but no byte of its heartbeats and votes does.
+    BlockedControl,
 }
 
 impl Scenario {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 13] = [
         Self::DistantNodes,
         Self::LeaderStall,
         Self::FollowerStall,
@@ -88,6 +92,8 @@ impl Scenario {
         Self::SlowRebuild,
         Self::LeaderWithLearner,
         Self::LostNode,
+        Self::BlockedData,
+        Self::BlockedControl,
     ];
 
     /// Returns the scenario for a seed. Consecutive seeds cycle through all scenarios.
@@ -112,6 +118,8 @@ impl Scenario {
             Self::SlowRebuild => "slow-rebuild",
             Self::LeaderWithLearner => "leader-with-learner",
             Self::LostNode => "lost-node",
+            Self::BlockedData => "blocked-data",
+            Self::BlockedControl => "blocked-control",
         }
     }
 
@@ -121,7 +129,10 @@ impl Scenario {
             Self::UnreadableLeader => 0,
             Self::SwappedAddresses | Self::SlowRebuild => 500,
             Self::WrongPeer => 6_000,
-            Self::DistantNodes | Self::MinorityLeader => INTERVAL_MS_MIN,
+            Self::DistantNodes
+            | Self::MinorityLeader
+            | Self::BlockedData
+            | Self::BlockedControl => INTERVAL_MS_MIN,
             Self::LeaderStall | Self::FollowerStall | Self::LongStall => 20_000,
             Self::LeaderWithLearner | Self::LostNode => 25_000,
         }
@@ -144,7 +155,7 @@ struct ActiveScenario {
     is_done: bool,
     /// Whether the leader has been cut off together with a learner.
     is_isolated: bool,
-    /// The repairs that were missing when a lost node returned.
+    /// The replacements of a lost node or a blocked leader that did not happen in time.
     unreplaced: Vec<String>,
 }
 
@@ -238,6 +249,9 @@ impl ActiveScenario {
         if self.scenario == Scenario::LostNode {
             self.unreplaced = moves::unreplaced(cluster, self.victims[0]);
         }
+        if self.scenario == Scenario::BlockedData {
+            self.unreplaced.extend(self.late_election(cluster));
+        }
         let is_stall = matches!(
             self.scenario,
             Scenario::LeaderStall | Scenario::FollowerStall | Scenario::LongStall
@@ -250,6 +264,21 @@ impl ActiveScenario {
             cluster.addresses.restore(node);
             cluster.start(node);
         }
+    }
+
+    /// Describes the problem if no other node has replaced the main victim as leader in time.
+    fn late_election(&self, cluster: &Cluster) -> Option<String> {
+        let (victim, from, raft) = (self.victims[0], self.record.from, &cluster.params.raft);
+        // Allow for the lease, an election timeout, and one split vote.
+        let bound_ms = 2 * raft.append_timeout_ms + 3 * raft.election_timeout_ms_max;
+        let probes = cluster.probes.lock().expect("no code panics while holding this lock");
+        let is_replaced = probes.iter().any(|probe| {
+            probe.shard == SHARD
+                && probe.node != victim
+                && (from..=from + bound_ms).contains(&probe.at)
+                && matches!(probe.deed, ReplicaEvent::Leads { .. })
+        });
+        (!is_replaced).then(|| format!("leader n{victim} was not replaced within {bound_ms} ms"))
     }
 
     fn health_problems(&self, cluster: &Cluster) -> Vec<String> {
@@ -302,6 +331,8 @@ impl ActiveScenario {
             | Scenario::LongStall
             | Scenario::UnreadableLeader
             | Scenario::DistantNodes
+            | Scenario::BlockedData
+            | Scenario::BlockedControl
             | Scenario::MinorityLeader => None,
         }
     }
@@ -394,9 +425,17 @@ fn inject(
             set_latency(cluster, follower, Some(Duration::from_millis(50)));
             vec![follower]
         }
+        Scenario::BlockedData if follower < other => block(cluster, leader, Scope::Entries, number),
+        Scenario::BlockedData => block(cluster, leader, Scope::Data, number),
+        Scenario::BlockedControl => block(cluster, leader, Scope::Control, number),
         Scenario::LeaderWithLearner => vec![leader, kill(cluster, followers[2])],
         Scenario::LostNode => vec![kill(cluster, if follower < other { leader } else { follower })],
     }
+}
+
+fn block(cluster: &mut Cluster, node: u32, scope: Scope, number: usize) -> Vec<u32> {
+    cluster.block(Blackhole { node, scope, direction: Direction::Both }, number);
+    vec![node]
 }
 
 fn kill(cluster: &mut Cluster, node: u32) -> u32 {

@@ -1,7 +1,7 @@
 //! Mixed runs: in half of the seeds of a general profile, the clients are drawn from all features,
 //! so that every pair of features meets under every kind of fault.
 
-use super::{Profile, SeedParams, consumers, moves, settings, suits_compaction};
+use super::{Profile, SeedParams, consumers, moves, overload, settings, suits_compaction};
 use crate::entropy::derive_seed;
 use crate::faults::Scenario;
 use crate::workload::{Suite, Workload};
@@ -40,7 +40,7 @@ struct Feature {
 /// Returns all features. Those that change how records are stored are the most frequent, and those
 /// that cost the most time or exclude many faults are the least frequent.
 fn features() -> impl Iterator<Item = Feature> {
-    let table: [(&'static str, u64, &'static [Workload]); 20] = [
+    let table: [(&'static str, u64, &'static [Workload]); 21] = [
         ("compaction", 75, Suite::Compaction.clients()),
         ("compression", 75, &[Workload::CodecChanger]),
         ("units", 75, Suite::Units.clients()),
@@ -57,6 +57,7 @@ fn features() -> impl Iterator<Item = Feature> {
         ("groups", 40, Suite::Groups.clients()),
         ("amqp", 40, Suite::Amqp.clients()),
         ("mirrors", 40, &[Workload::MirrorLinks]),
+        ("pipelines", 40, &overload::PIPELINED_CLIENTS),
         ("ledgers", 40, &super::LEDGER_CLIENTS),
         ("connected-consumers", 30, &consumers::CLIENTS),
         ("growth", 30, Suite::Growth.clients()),
@@ -159,7 +160,7 @@ impl SeedParams {
         if self.clients.contains(&Workload::ConsumerCounter) {
             self.amqp_lease_ms = consumers::lease_ms();
         }
-        if self.profile == Profile::Restore && self.has_kafka_clients() {
+        if self.profile == Profile::Restore && self.clients.contains(&Workload::KafkaTransactions) {
             self.clients.push(Workload::OutlivingProducer);
         }
     }

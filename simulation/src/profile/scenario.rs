@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::SeedParams;
+use super::overload::DEFAULT_KEEPALIVE_MS;
 use crate::faults::{SCENARIO, Scenario};
 use crate::workload::Workload;
 
@@ -62,6 +63,9 @@ impl SeedParams {
                 self.cluster.leader_keep_ms = 600_000;
             }
             Scenario::LeaderWithLearner | Scenario::LostNode => self.add_spare_nodes(scenario),
+            Scenario::BlockedData | Scenario::BlockedControl => {
+                (self.raft.append_timeout_ms, self.keepalive_ms) = (3_000, DEFAULT_KEEPALIVE_MS);
+            }
             Scenario::LeaderStall
             | Scenario::FollowerStall
             | Scenario::WrongPeer

@@ -45,6 +45,8 @@ impl Script {
         params.cluster.shards = 1;
         // An isolated leader must be able to append entries that no follower has.
         params.raft.entries_in_flight_max = 4;
+        // Elections must begin early in a fault.
+        params.raft.leader_patience_ms = 0;
         // Only the fault changes leaders.
         params.cluster.leader_keep_ms = 600_000;
         let mut params = (self.configure)(params);

@@ -19,6 +19,7 @@ pub(super) fn raft(rng: &mut SmallRng) -> kontiki_raft::Options {
         replication_gather_ms: pick(&[0, 4, 20]),
         election_timeout_ms_min: election,
         election_timeout_ms_max: election + heartbeat_ms,
+        leader_patience_ms: pick(&[0, 2_000, 2_000]),
         entry_bytes_max: pick(&[16 << 10, 256 << 10, 1 << 20]) as usize,
         entries_in_flight_max: pick(&[1, 2, 4]) as usize,
         append_bytes_max: pick(&[8 << 10, 64 << 10, 1 << 20]) as usize,

@@ -45,13 +45,13 @@ impl MessageSizes {
 }
 
 impl SeedParams {
-    /// Draws the message sizes, the disk capacity, and the rates of copies and of the scrub.
+    /// Draws the message sizes, the disk capacity, and the rates of links, reads and copies.
     pub(super) fn with_sizes(mut self) -> Self {
         use MessageSizes::{Large, Medium, Mixed, Tiny};
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "sizes"));
         self.raft.scrub_interval_ms = rng.random_range(3_000..20_000);
-        // A scenario's time limits assume its own sizes.
-        if self.scenario.is_some() {
+        // The time limits of these runs assume their own sizes and speeds.
+        if self.scenario.is_some() || matches!(self.profile, Profile::Overload | Profile::Order) {
             return self;
         }
         // The other seeds keep the default, because a short deadline also shortens the logs.
@@ -86,7 +86,7 @@ impl SeedParams {
             self.raft.free_bytes_propose_min = volume * 5 / 8;
             self.raft.free_bytes_append_min = volume / 2;
         }
-        self
+        self.with_speeds(&[20, 50, 200, 10_000], &[0, 0, 2, 10])
     }
 
     /// Returns the capacity of a node's payload disk; `u64::MAX` if it is unlimited. Capacities

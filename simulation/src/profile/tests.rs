@@ -1,6 +1,7 @@
 //! Tests of the parameters that seeds and profiles select.
 
 use super::*;
+use crate::faults::KINDS;
 
 #[test]
 fn transactions_runs_only_units_under_every_fault_profile() {
@@ -50,7 +51,7 @@ fn growth_runs_under_every_fault_profile() {
 
 #[test]
 fn swarm_reaches_every_scenario() {
-    let all_params = (0..110).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
+    let all_params = (0..130).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
     let names: std::collections::BTreeSet<_> =
         all_params.filter_map(|params| params.scenario).map(Scenario::name).collect();
     assert_eq!(names, (0..100).map(|seed| Scenario::for_seed(seed).name()).collect());
@@ -58,7 +59,7 @@ fn swarm_reaches_every_scenario() {
 
 #[test]
 fn every_scenario_is_one_fault_with_valid_settings() {
-    for seed in 0..22 {
+    for seed in 0..26 {
         let params = SeedParams::new(seed, Profile::Liveness, None, None);
         assert_eq!(params.raft.validate(), Ok(()), "seed {seed}");
         assert_eq!(crate::faults::Nemesis::new(&params, 0, &[]).plan().len(), 1, "seed {seed}");

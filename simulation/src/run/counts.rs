@@ -20,6 +20,8 @@ impl Run {
                 check::ReplicaEvent::Opened { .. } | check::ReplicaEvent::Applied { .. } => {}
             }
         }
+        let cold_reads = self.cluster.nodes.values().map(|node| node.disk().faults().cold_reads());
+        seen.insert("cold read".to_owned(), cold_reads.sum());
         seen
     }
 }

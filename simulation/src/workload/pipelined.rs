@@ -1,10 +1,13 @@
 //! Produces on a stream without waiting for responses, without retries and without sequence
 //! numbers, so that only the nodes keep the records in order.
 
+pub(super) mod kafka;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join;
 use kontiki_client::{Error, v1};
 use kontiki_records::{BatchBuilder, Compression, Limits};
@@ -20,7 +23,7 @@ use v1::partition_records::Data;
 use super::all_nodes::target_partition;
 use super::direct::{self, REQUEST_TIMEOUT, failure};
 use super::{Context, outcome, record};
-use crate::history::{Call, OpId, OpResponse, Outcome, Producer, RecordName};
+use crate::history::{Call, OpId, OpResponse, Outcome, PartitionName, Producer, RecordName};
 
 /// Maximum number of records on one stream.
 const RECORDS_MAX: usize = 60;
@@ -51,9 +54,10 @@ async fn produce_on_stream(context: &Context, rng: &mut SmallRng, session: u32, 
         for _ in 0..count {
             let name = RecordName { client: context.id.0, number: *number };
             *number += 1;
-            let (op, request) = invoke(context, rng, session, name);
+            let at = target_partition(context);
+            let (op, batch) = invoke(context, &at, session, name, &record::padded(name, 0, rng));
             pending.borrow_mut().insert(name.number, op);
-            if requests.send(request).await.is_err() {
+            if requests.send(request(at, name, batch)).await.is_err() {
                 break;
             }
             sleep(Duration::from_millis(rng.random_range(1..30))).await;
@@ -85,30 +89,33 @@ async fn produce_on_stream(context: &Context, rng: &mut SmallRng, session: u32, 
     }
 }
 
-/// Records the start of a write, and returns its request.
+/// Records the start of a write, and returns its batch.
 fn invoke(
     context: &Context,
-    rng: &mut SmallRng,
+    at: &PartitionName,
     session: u32,
     name: RecordName,
-) -> (OpId, v1::ProduceRequest) {
-    let (at, value) = (target_partition(context), record::padded(name, 0, rng));
+    value: &[u8],
+) -> (OpId, Bytes) {
     let op = context.invoke(Call::Produce {
         at: at.clone(),
         producer: Producer { idempotent: false, is_pipelined: true, session },
         record: name,
-        checksum: crc32c::crc32c(&value),
+        checksum: crc32c::crc32c(value),
     });
     // A node would coalesce plain records, and keep only one append in flight.
     let mut builder = BatchBuilder::new(Limits::default());
-    builder.push(NO_TIMESTAMP, None, Some(&value), &[]).expect("the record is small");
+    builder.push(NO_TIMESTAMP, None, Some(value), &[]).expect("the record is small");
     let batch = builder.finish(Compression::None, None).expect("the batch has a record");
-    let data = Some(Data::Batch(batch.into_bytes()));
-    let request = v1::ProduceRequest {
+    (op, batch.into_bytes())
+}
+
+fn request(at: PartitionName, name: RecordName, batch: Bytes) -> v1::ProduceRequest {
+    let data = Some(Data::Batch(batch));
+    v1::ProduceRequest {
         correlation_id: name.number,
         timeout_ms: 3_000,
         partitions: vec![v1::PartitionRecords { topic: at.topic, partition: at.partition, data }],
         ..v1::ProduceRequest::default()
-    };
-    (op, request)
+    }
 }

@@ -240,7 +240,7 @@ impl Workload {
             | Self::ShardAdder
             | Self::Restorer => (300, 1_200),
             Self::SteadyWriter | Self::BallastWriter => (40, 160),
-            Self::BusyWriter => (2, 20),
+            Self::BusyWriter | Self::BulkProducer => (2, 20),
             Self::Redriver | Self::UnitRecoverer => (500, 3_000),
             Self::IdempotentProducer
             | Self::PlainProducer
@@ -252,6 +252,7 @@ impl Workload {
             | Self::CodecChanger
             | Self::PartitionMover
             | Self::PipelinedProducer
+            | Self::PipelinedKafkaProducer
             | Self::MirrorLinks
             | Self::OffsetProber
             | Self::QueueSender

@@ -6,6 +6,7 @@ use super::attempts_exact::{ATTEMPTS_EXACT, NO_MORE_THAN_ASKED};
 use super::catalog_linearizable::CATALOG_LINEARIZABLE;
 use super::channels::{CONFIRMED_UNTIL_ACKED, PUBLISHED_ONCE_IN_ORDER, REDELIVERED_SAYS_SO};
 use super::compaction_keeps_latest::COMPACTION_KEEPS_LATEST;
+use super::connection_order::CONNECTION_ORDER;
 use super::consumers::{
     CONSUMERS_KEPT, CONSUMERS_REMOVED, EXCLUSIVE_CONSUMER_ALONE, STANDBY_WAITS, TAKEOVER_IN_ORDER,
 };
@@ -62,6 +63,7 @@ use super::same_state_at_same_index::SAME_STATE_AT_SAME_INDEX;
 use super::schemas::{
     SCHEMA_IDS_UNIQUE, SCHEMAS_COMPATIBLE, SCHEMAS_FOUND, TRACKING_COMPLETE, VALIDATION_EXACT,
 };
+use super::stable_under_load::STABLE_UNDER_LOAD;
 use super::subscription_complete::SUBSCRIPTION_COMPLETE;
 use super::subscription_in_order::SUBSCRIPTION_IN_ORDER;
 use super::units_atomic::UNITS_ATOMIC;
@@ -86,6 +88,8 @@ pub const ALL: &[&Check] = &[
     &NO_PHANTOM,
     &OFFSETS_DENSE,
     &PRODUCER_ORDER,
+    &STABLE_UNDER_LOAD,
+    &CONNECTION_ORDER,
     &NOTHING_UNCOMMITTED_READ,
     &WATERMARK_MONOTONIC,
     &READS_ARE_LINEARIZABLE,

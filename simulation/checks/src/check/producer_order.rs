@@ -2,24 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use super::views::{logs, name, record, running_maxima, sent, violation};
+use super::views::{SentRecord, logs, name, record, running_maxima, sent, violation};
 use super::{Check, Evidence, Violation};
 
-/// Checks that the records of an idempotent producer or of one stream are stored in send order, and
-/// that a record is stored after all those acknowledged before it was sent.
+/// Checks that the records of an idempotent producer are stored in send order, and that a record is
+/// stored after all those acknowledged before it was sent.
 pub const PRODUCER_ORDER: Check = Check {
     name: "producer_order",
-    guarantee: "the records of an idempotent producer, and the acknowledged ones of a stream, are \
-                stored in send order; a record that was acknowledged before another was sent has a \
-                lower offset",
+    guarantee: "the records of an idempotent producer are stored in send order; a record that was \
+                acknowledged before another was sent has a lower offset",
     run,
 };
 
-fn run(evidence: &Evidence) -> Result<(), Violation> {
+/// Checks that the selected records of each producer are stored once and in send order.
+pub(super) fn stored_in_send_order(
+    evidence: &Evidence,
+    check: &'static str,
+    is_selected: fn(&SentRecord<'_>) -> bool,
+) -> Result<(), Violation> {
     let sessions: BTreeMap<_, _> = sent(evidence)
-        .filter(|sent| {
-            sent.producer.idempotent || (sent.producer.is_pipelined && sent.op.response().is_some())
-        })
+        .filter(is_selected)
         .map(|sent| (sent.record, (sent.record.client, sent.producer.session)))
         .collect();
     for (part, log) in logs(evidence) {
@@ -40,10 +42,15 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                     name(&part),
                     record(before)
                 );
-                return Err(violation(PRODUCER_ORDER.name, text, evidence.end.calm_since, &[]));
+                return Err(violation(check, text, evidence.end.calm_since, &[]));
             }
         }
     }
+    Ok(())
+}
+
+fn run(evidence: &Evidence) -> Result<(), Violation> {
+    stored_in_send_order(evidence, PRODUCER_ORDER.name, |sent| sent.producer.idempotent)?;
     let known = sent(evidence).filter_map(|sent| {
         let (when, offset) = sent.acknowledged()?;
         Some((sent.at, when, offset, sent.op))
@@ -72,7 +79,6 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 mod tests {
     use super::super::sample::Sample;
     use super::run;
-    use crate::history::{Call, Outcome};
 
     #[test]
     fn records_are_stored_in_send_order() {
@@ -82,26 +88,6 @@ mod tests {
         assert_eq!(run(&sample.evidence), Ok(()));
         sample.log(0, 3, &[0, 2, 1]);
         assert!(run(&sample.evidence).unwrap_err().text.contains("record 1"));
-    }
-
-    #[test]
-    fn the_acknowledged_records_of_a_stream_are_stored_in_send_order() {
-        let passes = |is_pipelined, is_acknowledged: bool| {
-            let mut sample = Sample::default();
-            (0..2).for_each(|n| sample.produce(n, n));
-            sample.log(0, 2, &[1, 0]);
-            let ops = &mut sample.evidence.history.ops;
-            for op in ops.iter_mut() {
-                let Call::Produce { producer, .. } = &mut op.call else { continue };
-                (producer.idempotent, producer.is_pipelined) = (false, is_pipelined);
-            }
-            if !is_acknowledged {
-                ops[0].returned = Some((1, Outcome::Unknown(String::new())));
-            }
-            run(&sample.evidence).is_ok()
-        };
-        assert!(!passes(true, true));
-        assert!(passes(true, false) && passes(false, true));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use kontiki_checks::history::PartitionName;
 use rand::seq::IndexedRandom as _;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 
 use crate::clients::kafka::actor::{Actor, Failure, Socket};
@@ -163,14 +163,9 @@ impl Client {
         };
         self.correlation_id += 1;
         let frame = encode(self.correlation_id, version, request);
-        let mut body = timeout(self.request_timeout, exchange(&mut socket, &frame)).await??;
+        let body = timeout(self.request_timeout, exchange(&mut socket, &frame)).await??;
         self.connections.insert(address.to_owned(), socket);
-        let header_version = <R::Response as HeaderVersion>::header_version(version);
-        let header = ResponseHeader::decode(&mut body, header_version);
-        let header = header.expect("the node sends a valid response header");
-        assert_eq!(header.correlation_id, self.correlation_id, "responses are sent in order");
-        let response = <R::Response as Decodable>::decode(&mut body, version);
-        Ok(response.expect("the node sends a valid response"))
+        Ok(decode::<R>(self.correlation_id, version, body))
     }
 }
 
@@ -178,7 +173,7 @@ fn is_retriable(error: ResponseError) -> bool {
     error.is_retriable() || error == ResponseError::ConcurrentTransactions
 }
 
-fn encode<R: Request>(correlation_id: i32, version: i16, request: &R) -> BytesMut {
+pub(crate) fn encode<R: Request>(correlation_id: i32, version: i16, request: &R) -> BytesMut {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
@@ -193,8 +188,25 @@ fn encode<R: Request>(correlation_id: i32, version: i16, request: &R) -> BytesMu
     frame
 }
 
+pub(crate) fn decode<R: Request>(
+    correlation_id: i32,
+    version: i16,
+    mut body: Bytes,
+) -> R::Response {
+    let header_version = <R::Response as HeaderVersion>::header_version(version);
+    let header = ResponseHeader::decode(&mut body, header_version);
+    let header = header.expect("the node sends a valid response header");
+    assert_eq!(header.correlation_id, correlation_id, "responses are sent in order");
+    let response = <R::Response as Decodable>::decode(&mut body, version);
+    response.expect("the node sends a valid response")
+}
+
 async fn exchange(socket: &mut Box<dyn Socket>, frame: &[u8]) -> io::Result<Bytes> {
     socket.write_all(frame).await?;
+    read_frame(socket).await
+}
+
+pub(crate) async fn read_frame(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let mut body = vec![0_u8; socket.read_u32().await? as usize];
     socket.read_exact(&mut body).await?;
     Ok(body.into())

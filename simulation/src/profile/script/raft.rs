@@ -120,6 +120,16 @@ pub(super) const SCRIPTS: &[Script] = &[
             scenario(it, Scenario::LeaderWithLearner)
         },
     },
+    Script {
+        name: "script-overload",
+        mutants: &["heartbeats-behind-entries", "read-on-runtime"],
+        configure: |it| it.with_overload().with_speeds(&[10], &[2]).with_work_ms(12_000),
+    },
+    Script {
+        name: "script-blocked-data",
+        mutants: &["lead-without-replication"],
+        configure: |it| scenario(it, Scenario::BlockedData),
+    },
 ];
 
 fn scenario(params: SeedParams, scenario: Scenario) -> SeedParams {

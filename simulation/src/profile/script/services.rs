@@ -6,6 +6,11 @@ use crate::workload::{Suite, Workload};
 
 pub(super) const SCRIPTS: &[Script] = &[
     Script {
+        name: "script-pipelines",
+        mutants: &["order-unchecked"],
+        configure: |it| it.with_pipelines("slow-handover").with_work_ms(20_000),
+    },
+    Script {
         name: "script-subscription",
         mutants: &["subscription-skips"],
         configure: |it| {

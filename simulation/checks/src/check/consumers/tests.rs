@@ -92,7 +92,13 @@ fn only_a_move_of_its_own_queue_delays_the_removal_of_a_consumer() {
         let op = &mut evidence.history.ops[1];
         (op.invoked, op.returned) = (at, Some((at, Outcome::Ok(OpResponse::Consumers(1)))));
         let at = PartitionName { topic: topic.to_owned(), partition: 0 };
-        evidence.moves.push(MoveRecord { at, from: 100, until: 200 });
+        evidence.moves.push(MoveRecord {
+            at,
+            from: 100,
+            until: 200,
+            cancellation: None,
+            has_restarted: false,
+        });
         (CONSUMERS_REMOVED.run)(&evidence).is_ok()
     };
     assert!(passes(SINGLE_ACTIVE, 199 + DETACHED_WITHIN_MS));
