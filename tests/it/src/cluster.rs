@@ -10,6 +10,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::api::{AnyNode, Api, CallError};
 use crate::process::{Node, NodeSpec};
 use crate::scratch::ScratchDir;
+use crate::slow_link::{LinkSpeed, SlowLink};
 use crate::wait;
 
 /// Limits how many test clusters run at once, however many test threads there are.
@@ -17,7 +18,7 @@ static CLUSTERS: Semaphore = Semaphore::const_new(4);
 
 /// Settings with long election timeouts. A node must stall for over 4 s (the two timeouts added) to
 /// trigger an election. The first election also takes that long.
-const STABLE_LEADERS: &str =
+pub const STABLE_LEADERS: &str =
     "[raft]\nelection_timeout_ms_min = 2000\nelection_timeout_ms_max = 2200\n";
 
 /// Options for starting the nodes of a cluster.
@@ -29,6 +30,8 @@ pub struct LaunchConfig {
     pub disk_bytes: Option<u64>,
     /// An archive of initial data directories, named `node-1`, `node-2` and so on.
     pub data: Option<PathBuf>,
+    /// If set, the other nodes reach each initial node through a link of this speed.
+    pub link: Option<LinkSpeed>,
 }
 
 /// A running test cluster.
@@ -38,6 +41,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     launch: LaunchConfig,
     members: String,
+    _links: Vec<SlowLink>,
     // Fields drop in order: remove this directory before `_permit` lets the next test cluster
     // start.
     scratch: ScratchDir,
@@ -69,8 +73,17 @@ impl Cluster {
         }
         let spec = |id| NodeSpec::new(id, scratch.path()).expect("free ports");
         let specs = Vec::from_iter((1..=count).map(spec));
-        let members = initial_members(&specs);
-        let mut cluster = Self { nodes: Vec::new(), launch, members, scratch, _permit: permit };
+        let (mut advertised, mut links) = (specs.clone(), Vec::new());
+        if let Some(speed) = launch.link {
+            for spec in &mut advertised {
+                let link = SlowLink::start(spec.peer, speed).await;
+                spec.peer = link.address;
+                links.push(link);
+            }
+        }
+        let members = initial_members(&advertised);
+        let mut cluster =
+            Self { nodes: Vec::new(), launch, members, _links: links, scratch, _permit: permit };
         specs.into_iter().for_each(|spec| cluster.start_node(spec));
         cluster.wait_ready().await;
         cluster
