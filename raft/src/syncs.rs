@@ -26,6 +26,9 @@ pub(crate) const STALLED_ERROR: &str = "the replica's disk is stalled";
 /// do not load the connection that all shards share.
 const STALL_BACKOFF: Duration = Duration::from_secs(1);
 
+/// The time after the last disk sync for which the average duration of syncs is reported.
+const AVERAGE_TTL: Duration = Duration::from_secs(3);
+
 /// Delays the next replication attempt if the follower rejected a request because its disk is
 /// stalled.
 pub(crate) async fn back_off_if_stalled(error: String) {
@@ -52,6 +55,8 @@ struct SyncState {
     started: Option<Instant>,
     /// When the last disk sync finished.
     synced: Instant,
+    /// The moving average of the duration of disk syncs.
+    average: Duration,
     /// Whether the last disk sync took longer than `raft.sync_stall_ms`. If so, the disk counts as
     /// stalled until a sync takes less.
     exceeded: bool,
@@ -66,6 +71,7 @@ impl SyncMonitor {
         let state = SyncState {
             started: None,
             synced: Instant::now(),
+            average: Duration::ZERO,
             exceeded: false,
             quick_at: None,
             responsive_peers: BTreeSet::new(),
@@ -96,6 +102,7 @@ impl SyncMonitor {
             return;
         }
         state.synced = started + elapsed;
+        state.average = (state.average * 3 + elapsed) / 4;
         state.exceeded = elapsed > self.limit;
         if !state.exceeded {
             state.responsive_peers.clear();
@@ -108,6 +115,12 @@ impl SyncMonitor {
     /// Returns how long the current write of the Raft logs has been running; zero if there is none.
     pub(crate) fn pending(&self) -> Duration {
         self.lock().started.map_or(Duration::ZERO, |started| started.elapsed())
+    }
+
+    /// Returns how long disk syncs have recently taken; zero on an idle node.
+    pub(crate) fn delay(&self) -> Duration {
+        let state = self.lock();
+        if state.synced.elapsed() < AVERAGE_TTL { state.average } else { Duration::ZERO }
     }
 
     pub(crate) fn is_idle(&self) -> bool {

@@ -83,3 +83,8 @@ panels:
     about: Time by which the node's clock is ahead of cluster time. Should be less than 1 second.
     queries: {"{{instance}}": 'kontiki_raft_clock_offset_seconds{@}'}
     runbook: clock
+  - title: Overloaded
+    unit: short
+    about: 1 while a node is short of CPU, network bandwidth, or disk capacity for syncs or reads. Should be 0.
+    queries: {"{{instance}} {{resource}}": 'kontiki_node_overloaded{@}'}
+    runbook: slow-writes

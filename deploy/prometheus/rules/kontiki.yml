@@ -204,11 +204,14 @@ groups:
             sum without (instance, pod) (rate(kontiki_raft_replicate_seconds_bucket[5m]))
           ) > 0.25
             or kontiki_raft_disk_stalled == 1
+            or kontiki_node_overloaded == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ with or $labels.pod $labels.instance }}The disk of node {{ . }} is stalled{{ else -}}
+            {{ with or $labels.pod $labels.instance }}{{ if $labels.resource -}}
+            Node {{ . }} is overloaded: {{ $labels.resource }}{{ else -}}
+            The disk of node {{ . }} is stalled{{ end }}{{ else -}}
             p99 write latency is {{ $value | humanizeDuration }}{{ end }}
           runbook_url: docs/runbooks/slow-writes.md
 

@@ -643,3 +643,17 @@ tests:
             exp_annotations:
               summary: Log compaction on node b keeps failing
               runbook_url: docs/runbooks/disk-space.md
+
+  - name: an overloaded node
+    interval: 1m
+    input_series:
+      - {series: 'kontiki_node_overloaded{instance="a", resource="network"}', values: 1x15}
+      - {series: 'kontiki_node_overloaded{instance="a", resource="cpu"}', values: 0x5 1x9}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KontikiWritesSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, resource: network}
+            exp_annotations:
+              summary: "Node a is overloaded: network"
+              runbook_url: docs/runbooks/slow-writes.md

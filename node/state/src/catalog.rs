@@ -38,7 +38,7 @@ mod state;
 mod subscription;
 mod topic;
 
-pub use self::autopilot::{AutopilotMode, MoveReason};
+pub use self::autopilot::{AutopilotMode, MoveReason, Outage};
 pub use self::cluster::{
     BINDINGS_MAX, CatalogVersion, Cluster, EXCHANGES_MAX, Limits, REPLICATION_FACTOR_MAX,
     SHARDS_MAX,

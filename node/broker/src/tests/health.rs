@@ -7,7 +7,7 @@ use kontiki_storage::memory::Device;
 
 use super::cluster::{TestCluster, three_nodes, three_nodes_with};
 use super::node::{BEGIN_MS, eventually, node, record};
-use crate::cluster::{ClusterDescription, Problem, ProblemKind, ReplicaState};
+use crate::cluster::{ClusterDescription, Problem, ProblemKind, ReplicaState, Resource};
 use crate::{Broker, FeatureLevel, Options, testing};
 
 impl TestCluster {
@@ -26,8 +26,10 @@ pub(super) async fn three_nodes_with_stable_leaders() -> TestCluster {
     three_nodes_with(FeatureLevel::NEWEST, Options::default(), &raft).await
 }
 
+/// Returns the kinds of the problems, except for shortages, which a busy machine causes.
 fn kinds(health: &ClusterDescription) -> Vec<ProblemKind> {
-    health.problems.iter().map(|problem| problem.kind).collect()
+    let kinds = health.problems.iter().map(|problem| problem.kind);
+    kinds.filter(|kind| !matches!(kind, ProblemKind::Overloaded(_))).collect()
 }
 
 /// An isolated node must report the lost quorum, even though it still believes that the shards have
@@ -130,6 +132,24 @@ async fn a_follower_that_lacks_a_few_large_entries_is_behind_and_cannot_take_ove
 
     follower.disk.faults().set_full(Device::Payloads, false);
     eventually("the cluster is healthy", || leader.broker.overview().is_healthy()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_syncs_are_named_in_health_and_metrics_until_they_end() {
+    let node = node().await;
+    node.create("slow", 1, Overrides::default()).await;
+    for (sync_ms, is_short) in [(400, true), (0, false)] {
+        node.disk.faults().set_sync_delay(Device::Rows, Duration::from_millis(sync_ms));
+        for _ in 0..30 {
+            node.produce("slow", 0, vec![record(b"x")]).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        let health = node.broker.overview();
+        let expected = is_short.then_some(ProblemKind::Overloaded(Resource::DiskSyncs));
+        assert!(health.problems.iter().map(|it| it.kind).eq(expected), "{health:?}");
+        assert!(health.is_healthy());
+        assert_eq!(node.metric("node_overloaded{resource=\"disk_syncs\"}"), u64::from(is_short));
+    }
 }
 
 #[tokio::test]

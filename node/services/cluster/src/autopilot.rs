@@ -1,10 +1,12 @@
 //! Runs the [planner](plan::next) on the catalog's leader, and proposes its moves.
 //!
 //! * `observe`: the planner's inputs
+//! * `outages`: counts the time for which each replica has not worked
 //! * `moves`: describes running and waiting moves for operators
 
 pub(crate) mod moves;
 mod observe;
+mod outages;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -12,12 +14,14 @@ use std::sync::{Mutex, MutexGuard};
 use kontiki_proto::node::status_response::WaitingMove;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::{
-    AutopilotMode, Catalog, Command, FeatureLevel, MoveReason, NodeState, plan,
+    AutopilotMode, Catalog, Command, FeatureLevel, NodeState, Outage, plan,
 };
 use kontiki_storage::id::{NodeId, ShardId};
 
 use self::observe::NodeTimers;
+use self::outages::Outages;
 use crate::Cluster;
+use crate::health::{Leaders, Reports};
 
 /// The most waiting moves in a status report.
 const WAITING_MOVES_MAX: usize = 100;
@@ -31,6 +35,7 @@ pub(crate) struct Autopilot(Mutex<State>);
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) timers: NodeTimers,
+    outages: Outages,
     /// The size of each local replica.
     pub(crate) sizes: BTreeMap<ShardId, u64>,
     /// The waiting moves of this node's latest plan; empty unless it leads the catalog.
@@ -40,12 +45,6 @@ pub(crate) struct State {
 impl Autopilot {
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().expect("nothing panics under this lock")
-    }
-
-    /// Whether replacements are pending, which a new catalog leader would delay by restarting the
-    /// downtimes.
-    pub(crate) fn has_pending_replacements(&self) -> bool {
-        self.lock().waiting.iter().any(|it| it.reason == MoveReason::NodeDown.name())
     }
 }
 
@@ -72,10 +71,39 @@ impl Cluster {
         Ok(())
     }
 
+    /// Counts the outages of all replicas, as part of a health check. `is_current` tells whether
+    /// this node is in contact with the catalog's quorum; otherwise no time is counted.
+    pub(crate) fn count_outages(
+        &self,
+        catalog: &Catalog,
+        leaders: &Leaders<'_>,
+        reports: &Reports,
+        is_current: bool,
+    ) {
+        let conditions = catalog.placements().flat_map(|placement| {
+            let leadership = leaders.get(&placement.shard).filter(|_| is_current);
+            outages::conditions(placement, leadership, reports)
+        });
+        let (stored, now) = (stored_outages(catalog), tokio::time::Instant::now());
+        let outages = &mut self.0.autopilot.lock().outages;
+        outages.update(conditions, stored, &self.0.options, now);
+        outages.forget_explained(reports);
+    }
+
+    async fn store_outages(&self) {
+        let changed = self.with_catalog(|catalog| {
+            self.0.autopilot.lock().outages.changed(stored_outages(catalog)?, &self.0.options)
+        });
+        if let Some(outages) = changed
+            && let Err(error) = self.propose(Command::RecordOutages(outages)).await
+        {
+            tracing::debug!(%error, "failed to store the outages of replicas");
+        }
+    }
+
     /// Starts the next replica moves, and removes the leaving nodes that hold no more replicas.
-    /// Runs on the catalog's leader, whose term is `term`.
-    pub(crate) async fn plan(&self, term: u64) {
-        self.0.autopilot.lock().timers.lead(term, tokio::time::Instant::now());
+    /// Runs on the catalog's leader.
+    pub(crate) async fn plan(&self) {
         let described = self.latest();
         let (mode, plan) = self.with_catalog(|catalog| {
             (catalog.autopilot(), plan::next(catalog, &self.observe(catalog, &described)))
@@ -101,6 +129,7 @@ impl Cluster {
                 tracing::debug!(%node, %error, "failed to remove a drained node");
             }
         }
+        self.store_outages().await;
     }
 
     /// Proposes a move.
@@ -119,6 +148,11 @@ impl Cluster {
             tokio::time::sleep(interval.saturating_mul(checks)).await;
         }
     }
+}
+
+/// Returns the stored outages; `None` if the feature level does not allow storing them.
+fn stored_outages(catalog: &Catalog) -> Option<&[Outage]> {
+    (catalog.cluster()?.feature_level >= FeatureLevel::STORED_OUTAGES).then(|| catalog.outages())
 }
 
 fn drained_nodes(catalog: &Catalog) -> Vec<NodeId> {

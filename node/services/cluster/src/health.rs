@@ -9,6 +9,7 @@
 //! * `problems`: problem descriptions and advice for operators
 //! * `halted`: the problems of replicas that have halted after a panic
 //! * `damage`: the problems of damaged record batches
+//! * `overload`: the resources of which nodes are short
 //! * `placement`: the problems of blocked moves and too few shards
 //! * `readiness`: decides whether this node is ready
 //! * `problem_log`: tracks how long problems last, and logs them
@@ -18,6 +19,7 @@ mod damage;
 mod halted;
 mod leaders;
 mod metrics;
+mod overload;
 mod placement;
 mod problem_log;
 mod problems;
@@ -35,10 +37,12 @@ use tokio::time::Instant;
 pub use self::damage::DamagedBatch;
 pub(crate) use self::leaders::{Leaders, Leadership};
 pub use self::metrics::HealthMetrics;
+pub use self::overload::Resource;
+use self::overload::Shortages;
 use self::problem_log::ProblemLog;
 pub use self::problems::{Problem, ProblemKind, Severity};
 use self::readiness::Readiness;
-pub(crate) use self::survey::{ClusterView, Survey};
+pub(crate) use self::survey::{ClusterView, Reports, Survey};
 use crate::Cluster;
 use crate::describe::{ClusterDescription, describe};
 use crate::member_state::{MemberState, REMOVED};
@@ -46,6 +50,7 @@ use crate::member_state::{MemberState, REMOVED};
 /// The status reports of all nodes, and the result of the latest health check.
 pub(crate) struct Health {
     pub(crate) survey: Survey,
+    shortages: Mutex<Shortages>,
     checks: Mutex<CheckState>,
     latest: Mutex<CheckResult>,
 }
@@ -69,6 +74,7 @@ impl Health {
         let now = Instant::now();
         Self {
             survey: Survey::default(),
+            shortages: Mutex::default(),
             checks: Mutex::new(CheckState {
                 readiness: Readiness::new(now),
                 problem_log: ProblemLog::default(),
@@ -84,6 +90,10 @@ impl Health {
         let mut latest = self.latest();
         latest.ready = Err("the node is rejoining its cluster".to_owned());
         latest.has_caught_up = false;
+    }
+
+    fn shortages(&self) -> MutexGuard<'_, Shortages> {
+        self.shortages.lock().expect("nothing panics under this lock")
     }
 
     fn latest(&self) -> MutexGuard<'_, CheckResult> {
@@ -152,21 +162,16 @@ impl Cluster {
         let mut tasks = Tasks::<()>::default();
         tasks.spawn("disk stall reports", Box::pin(self.clone().report_stalls()));
         tasks.spawn("replica sizes", Box::pin(self.clone().measure_replicas()));
-        let polls = async {
-            loop {
-                self.poll_peers().await;
-                tokio::time::sleep(self.health_interval() * 2).await;
-            }
-        };
         let checks = async {
             let mut disk = self.0.raft.watch_disk();
             loop {
+                self.measure_shortages();
                 self.check_health();
                 // Wait for the next health check, but wake up early if disk space runs low.
                 let _ = tokio::time::timeout(self.health_interval(), disk.changed()).await;
             }
         };
-        tokio::join!(polls, checks, tasks.join_next());
+        tokio::join!(self.keep_polling(), checks, tasks.join_next());
     }
 
     /// The interval between health checks: shorter while the node is not ready.
@@ -184,6 +189,8 @@ impl Cluster {
         let leaders = leaders::leaders(&view.reports);
         let halted = halted::replicas(&view.reports);
         self.0.shards.router.set_halted(halted.iter().map(|one| (one.shard, one.replica)));
+        let mut late = Vec::from_iter(view.unreachable.keys().copied());
+        late.retain(|node| self.0.raft.reachable(*node));
         let is_current = self.0.shards.catalog.is_current();
         let health = &self.0.health;
         let mut checks = health.checks.lock().expect("nothing panics under this lock");
@@ -191,12 +198,14 @@ impl Cluster {
         let (description, ready) = self.with_catalog(|catalog| {
             let mut seen = describe(catalog, &view, &leaders, &clocks);
             self.0.autopilot.lock().timers.update(catalog, &seen.nodes, now);
+            self.count_outages(catalog, &leaders, &view.reports, is_current);
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             let newest = nodes.map(|node| node.spec.features.newest.0).min().unwrap_or_default();
             // A starting shard stores nothing, so its missing leader and replicas are no failure.
             let starting: Vec<_> =
                 seen.shards.extract_if(.., |shard| catalog.is_starting(shard.shard)).collect();
-            seen.problems = problems::find_problems(&seen, newest);
+            seen.problems = problems::find_problems(&seen, newest, &late);
+            seen.problems.extend(overload::problems(&view.reports));
             seen.problems.extend(problems::starting_shards(&starting));
             seen.problems.extend(slow);
             seen.problems.extend(placement::blocked_moves(&seen));

@@ -60,10 +60,9 @@ impl Cluster {
                 }
             });
         }
-        let role = self.0.raft.shard(ShardId::CATALOG).map(|catalog| catalog.role());
-        if let Some(role) = role.filter(|role| role.ready) {
+        if self.0.raft.shard(ShardId::CATALOG).is_some_and(|catalog| catalog.role().ready) {
             let cluster = self.clone();
-            self.spawn_once(ShardId::NODE, async move { cluster.plan(role.term).await });
+            self.spawn_once(ShardId::NODE, async move { cluster.plan().await });
         } else {
             self.0.autopilot.lock().waiting.clear();
         }
@@ -276,9 +275,7 @@ impl Cluster {
                 !status.ready || to == self.0.node || status.failed || self.is_known_low(to);
             let settled = peers.led_for(shard.id(), self.0.options.leader_keep_ms)
                 && peers.reachable_for(to, self.0.options.leader_return_ms);
-            let is_repairing =
-                shard.id() == ShardId::CATALOG && self.0.autopilot.has_pending_replacements();
-            if stays || !settled || is_repairing {
+            if stays || !settled || self.is_busier(to) {
                 continue;
             }
             let Some(replica) = status.voters.iter().copied().find(|r| r.node() == to) else {

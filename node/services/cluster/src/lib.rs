@@ -62,7 +62,7 @@ pub use self::describe::{
     ClusterDescription, CopyDescription, DiskSpace, NodeDescription, ReplicaDescription,
     ReplicaState, ShardDescription,
 };
-pub use self::health::{DamagedBatch, HealthMetrics, Problem, ProblemKind, Severity};
+pub use self::health::{DamagedBatch, HealthMetrics, Problem, ProblemKind, Resource, Severity};
 pub use self::identity::{Identity, IdentityError};
 pub(crate) use self::member_state::MemberState;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions};
@@ -90,8 +90,8 @@ pub struct Options {
     /// Maximum number of leadership transfers that a node starts in one balancing round. At least
     /// 1; default 4.
     pub leader_moves_max: usize,
-    /// Time for which a node must be unreachable before the autopilot replaces its replicas. Keep
-    /// it above the duration of a restart. At least 1,000; default 900,000.
+    /// Time for which a replica must be unreachable, unable to write or stuck before the autopilot
+    /// replaces it. Keep it above the duration of a restart. At least 1,000; default 900,000.
     pub node_down_ms: u64,
     /// Time for which every running node must have been reachable before the autopilot balances
     /// replicas. Default 60,000.

@@ -120,6 +120,7 @@ impl Catalog {
             }
             Command::Move(command) => moves::apply(self, stamp, command, batch),
             Command::SetAutopilot(mode) => autopilot::apply(self, *mode, batch),
+            Command::RecordOutages(outages) => autopilot::record_outages(self, outages, batch),
             Command::AddShards { total, unavailable } => {
                 add_shards::apply(self, *total, unavailable.as_deref(), batch)
             }

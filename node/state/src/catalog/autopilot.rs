@@ -1,5 +1,6 @@
-//! The autopilot's stored state: its mode, and the reason for each replica move.
+//! The autopilot's stored state: its mode, the reason for each replica move, and outages.
 
+use kontiki_storage::id::{NodeId, ShardId};
 use minicbor::{Decode, Encode};
 
 use super::Catalog;
@@ -48,7 +49,7 @@ pub enum MoveReason {
     /// A replica's node is being removed.
     #[n(3)]
     NodeRemoval,
-    /// The node of a voter, or of a replica that is being added, stays down.
+    /// A voter, or a replica that is being added, has had too long an [`Outage`].
     #[n(4)]
     NodeDown,
     /// The shard has fewer replicas than it should.
@@ -87,7 +88,27 @@ impl MoveReason {
     }
 }
 
+/// The time for which a replica has not worked. It is a duration and not a start time, so that the
+/// time in which the whole cluster was down does not count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Outage {
+    /// The replica's shard.
+    #[cbor(n(0), with = "crate::codec::id")]
+    pub shard: ShardId,
+    /// The replica's node.
+    #[cbor(n(1), with = "crate::codec::id")]
+    pub node: NodeId,
+    /// The time that counts towards its replacement.
+    #[n(2)]
+    pub duration_ms: u64,
+}
+
 impl Catalog {
+    /// Returns the outages that the catalog's leader has last recorded.
+    pub fn outages(&self) -> &[Outage] {
+        self.cluster().and_then(|cluster| cluster.outages.as_deref()).unwrap_or_default()
+    }
+
     /// Returns the autopilot's mode.
     pub fn autopilot(&self) -> AutopilotMode {
         self.cluster().and_then(|cluster| cluster.autopilot).unwrap_or_default()

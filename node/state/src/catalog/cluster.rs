@@ -4,7 +4,7 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-use super::AutopilotMode;
+use super::{AutopilotMode, Outage};
 use crate::era::Lineage;
 use crate::level::FeatureLevel;
 use crate::rejection::Rejection;
@@ -66,6 +66,9 @@ pub struct Cluster {
     /// [`FeatureLevel::AUTOPILOT`]. A restore does not change it.
     #[n(10)]
     pub autopilot: Option<AutopilotMode>,
+    /// The outages of replicas; `None` if there are none. A restore does not change them.
+    #[n(11)]
+    pub outages: Option<Vec<Outage>>,
 }
 
 impl Cluster {

@@ -335,6 +335,10 @@ pub enum Command {
     /// [`PARTITION_MOVES`](FeatureLevel::PARTITION_MOVES).
     #[n(72)]
     Move(#[n(0)] super::MoveCommand),
+    /// Replaces the stored outages. Requires feature level
+    /// [`STORED_OUTAGES`](FeatureLevel::STORED_OUTAGES).
+    #[n(73)]
+    RecordOutages(#[n(0)] Vec<super::Outage>),
 }
 
 /// See [`Command::CreateUser`].

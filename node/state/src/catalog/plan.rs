@@ -121,7 +121,7 @@ pub enum Blocker {
     NoLeader,
     /// The shard's leader still reaches this node, although the catalog's leader does not.
     StillConnected(NodeId),
-    /// This node has not been down for long enough.
+    /// The replica on this node has not been down for long enough.
     RecentlyDown(NodeId),
     /// This node has recently started or stopped.
     UnstableNode(NodeId),

@@ -25,6 +25,7 @@ impl Catalog {
             limits: Limits::default(),
             lineage: None,
             last_backup_ms: None,
+            outages: None,
             autopilot: None,
             bootstrap_shard_count: None,
             hashed_shard_count: None,

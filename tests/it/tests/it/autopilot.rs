@@ -1,5 +1,8 @@
 //! Tests the autopilot while idempotent producers write.
 
+use std::cell::Cell;
+use std::time::Instant;
+
 use kontiki_it::fixture::Fixture;
 use kontiki_it::{Cluster, LaunchConfig, wait};
 use serde_json::Value;
@@ -37,7 +40,14 @@ async fn a_lost_node_is_replaced_and_gets_replicas_again_when_it_returns() {
     let mut fixture = Fixture::launch("autopilot-loss", config).await;
     let lost = fixture.leader().await;
     fixture.cluster.node(lost).kill();
+    let transferred_at = Cell::new(Instant::now());
     described(&fixture.cluster, "a blocked move", |json| {
+        // The time limit expires although the catalog keeps changing its leader.
+        if json["moves"][0].is_null() && transferred_at.get().elapsed().as_secs() >= 2 {
+            let to = (1..=3).find(|it| *it != lost && json["shards"][0]["leader"] != *it).unwrap();
+            run_with(&fixture.cluster, &format!("cluster transfer-leadership 0 --to {to}"), "");
+            transferred_at.set(Instant::now());
+        }
         let status = json["moves"][0]["status"].as_str().unwrap_or_default();
         let is_explained =
             json["moves"][0]["reason"] == "node_down" && status.contains("add a node");

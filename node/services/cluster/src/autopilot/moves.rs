@@ -115,7 +115,7 @@ pub(super) fn report(waiting: &WaitingMove, options: &Options) -> status_respons
             (true, format!("a working network: only some nodes reach node {node}"))
         }
         Blocker::RecentlyDown(node) => {
-            (false, format!("node {node} to return within {down_s} s (cluster.node_down_ms)"))
+            (false, format!("node {node} to recover within {down_s} s (cluster.node_down_ms)"))
         }
         Blocker::UnstableNode(node) => {
             (false, format!("node {node} to be up for {up_s} s (cluster.node_up_ms)"))

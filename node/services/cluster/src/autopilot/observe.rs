@@ -18,10 +18,6 @@ use crate::{
 #[derive(Default)]
 pub(crate) struct NodeTimers {
     nodes: BTreeMap<NodeId, NodeTimer>,
-    /// Since when the disk of each node has been full or stalled.
-    unwritable: BTreeMap<NodeId, Instant>,
-    /// The last term in which this node led the catalog.
-    term: Option<u64>,
 }
 
 struct NodeTimer {
@@ -41,11 +37,6 @@ impl NodeTimers {
             *voters.entry(voter.node()).or_default() += 1;
         }
         for node in nodes {
-            if rejects_writes(node) {
-                self.unwritable.entry(node.node).or_insert(now);
-            } else {
-                self.unwritable.remove(&node.node);
-            }
             if node.is_removed() {
                 self.nodes.remove(&node.node);
             } else {
@@ -67,13 +58,6 @@ impl NodeTimers {
         timer.replicas = replicas;
     }
 
-    /// Restarts the downtimes in a new term: this node may have been the one that was cut off.
-    pub(super) fn lead(&mut self, term: u64, now: Instant) {
-        if self.term.replace(term) != Some(term) {
-            self.nodes.values_mut().filter(|it| !it.is_reachable).for_each(|it| it.since = now);
-        }
-    }
-
     fn liveness(
         &self,
         node: NodeId,
@@ -86,9 +70,7 @@ impl NodeTimers {
         match is_reachable {
             true if elapsed >= Duration::from_millis(options.node_up_ms) => Liveness::Up,
             true => Liveness::RecentlyUp,
-            false if elapsed >= Duration::from_millis(options.node_down_ms) => Liveness::Down,
-            false if elapsed >= options.replanning_delay() => Liveness::Suspect,
-            false => Liveness::RecentlyDown,
+            false => options.down_for(elapsed),
         }
     }
 
@@ -116,17 +98,17 @@ impl Cluster {
             (node.version.clone(), catalog.node(node.node).map(|it| it.spec.features.newest))
         };
         let releases = BTreeSet::from_iter(members().filter(|it| it.reachable).map(release));
-        let unreachable_from = |leader: NodeId| {
-            if leader != self.0.node {
-                return self.reported_unreachable(leader);
-            }
-            members().map(|it| it.node).filter(|it| !self.0.raft.reachable(*it)).collect()
-        };
         let observe_shard = |shard: &ShardDescription| {
-            let unreachable = unreachable_from(shard.leader.filter(|_| !shard.is_halted())?);
+            shard.leader.filter(|_| !shard.is_halted())?;
+            let outages = &self.0.autopilot.lock().outages;
+            let abandoned = outages.abandoned(shard.shard);
+            let down = outages.down(shard.shard, &self.0.options);
             let lagging = shard.replicas.iter().filter(|it| it.state != ReplicaState::CaughtUp);
             let lagging = lagging.map(|replica| replica.node).collect();
-            Some((shard.shard, ShardObservation { bytes: shard.size_bytes, lagging, unreachable }))
+            Some((
+                shard.shard,
+                ShardObservation { bytes: shard.size_bytes, lagging, down, abandoned },
+            ))
         };
         Observations {
             nodes: members().map(|node| (node.node, self.observe_node(node))).collect(),
@@ -146,11 +128,9 @@ impl Cluster {
             total_bytes: disk.total_bytes,
         });
         let timers = &self.0.autopilot.lock().timers;
-        let unwritable = timers.unwritable.get(&id).map(|since| now.duration_since(*since));
         NodeObservation {
             liveness: timers.liveness(id, is_reachable, options, now),
             rejects_writes,
-            keeps_rejecting_writes: unwritable >= Some(options.replanning_delay()),
             disk,
             is_freeing_space: timers.is_freeing_space(id, options, now),
         }
@@ -164,20 +144,16 @@ mod tests {
     const NODE: NodeId = NodeId(4);
 
     #[test]
-    fn a_return_and_a_new_term_each_restart_the_downtime() {
+    fn a_return_restarts_the_downtime_of_a_node() {
         let (start, mut timers) = (Instant::now(), NodeTimers::default());
         let at = |minutes: u64| start + Duration::from_secs(60 * minutes);
         let liveness = |timers: &NodeTimers, is_reachable, minutes| {
             timers.liveness(NODE, is_reachable, &Options::default(), at(minutes))
         };
-        timers.lead(1, at(0));
         timers.record(NODE, false, 3, at(0));
         timers.record(NODE, false, 3, at(3));
-        timers.lead(1, at(3));
         let expected = [Liveness::RecentlyDown, Liveness::Suspect, Liveness::Down];
         assert_eq!([4, 14, 15].map(|minutes| liveness(&timers, false, minutes)), expected);
-        timers.lead(2, at(20));
-        assert_eq!([24, 34, 35].map(|minutes| liveness(&timers, false, minutes)), expected);
         timers.record(NODE, true, 3, at(40));
         assert_eq!(liveness(&timers, true, 40), Liveness::RecentlyUp);
         assert_eq!(liveness(&timers, true, 41), Liveness::Up);

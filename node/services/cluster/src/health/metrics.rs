@@ -9,6 +9,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use kontiki_state::catalog::NodeState;
 
+use super::Resource;
 use crate::Cluster;
 use crate::describe::ShardDescription;
 
@@ -49,6 +50,19 @@ const SHARDS: [ShardGauge; 6] = [
 ];
 
 impl HealthMetrics {
+    fn encode_shortages(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
+        let help = "1 if this node is short of a resource: cpu, network, disk_syncs or disk_reads";
+        let mut family =
+            encoder.encode_descriptor("node_overloaded", help, None, MetricType::Gauge)?;
+        let description = self.0.latest();
+        for resource in Resource::ALL {
+            let is_short = u64::from(description.is_short(description.observer, resource));
+            let labels = [("resource", resource.name())];
+            ConstGauge::new(is_short).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+
     /// The standby exports these itself, so that they outlive its link and its primary.
     fn standby_gauges(&self) -> [(&'static str, &'static str, u64); 2] {
         let node = &self.0.0.shards;
@@ -139,6 +153,6 @@ impl Collector for HealthMetrics {
             let labels = [("node", node.0)];
             ConstGauge::new(time.as_secs_f64()).encode(family.encode_family(&labels)?)?;
         }
-        Ok(())
+        self.encode_shortages(&mut encoder)
     }
 }

@@ -57,7 +57,12 @@ impl ProblemLog {
             let mut tracked = before.remove(&key).unwrap_or_else(new);
             problem.since_ms = tracked.since_ms;
             let lasts = now.saturating_duration_since(tracked.since) >= LOG_AFTER;
-            let matters = problem.kind.severity() > Severity::Notice;
+            let matters = problem.kind.severity() > Severity::Notice
+                || matches!(problem.kind, ProblemKind::Overloaded(_));
+            // Nodes that seemed slow may turn out to be unreachable, which needs other advice.
+            tracked
+                .logged
+                .take_if(|text| problem.kind == ProblemKind::NoQuorum && *text != problem.text);
             if tracked.logged.is_none() && lasts && matters {
                 tracked.logged = Some(problem.text.clone());
                 lines.push(LogLine::Started(problem.clone()));
@@ -88,6 +93,7 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::Behind
         | ProblemKind::StaleCatalog
         | ProblemKind::SlowLink
+        | ProblemKind::Overloaded(_)
         | ProblemKind::NotEncrypted
         | ProblemKind::Leaving => (*kind, nodes.clone(), Vec::new()),
         // These problems are identified by their kind alone, because the set of affected shards may
@@ -126,7 +132,7 @@ impl LogLine {
 /// nodes, each with its duration.
 pub(super) fn summary(problems: &[Problem], now_ms: i64) -> String {
     let is_cause = |problem: &&Problem| {
-        problem.kind == ProblemKind::NodeUnreachable
+        matches!(problem.kind, ProblemKind::NodeUnreachable | ProblemKind::NoResponse)
             || (problem.kind.severity() == Severity::Critical
                 && problem.kind != ProblemKind::BatchLost)
     };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
 
+use super::Resource;
 use crate::describe::{ClusterDescription, NodeDescription, ReplicaState, ShardDescription};
 
 /// The advice for shards whose quorum may never return.
@@ -13,6 +14,10 @@ const RECOVER: &str = "If a majority of the disks is permanently lost, empty nod
                        them: do not delete the remaining data directories or bootstrap over them. \
                        Stop the remaining nodes, make a backup with `kontiki recover`, and restore \
                        it into a new cluster (docs/runbooks/lost-quorum.md)";
+
+/// The advice for nodes that are connected, but do not respond in time.
+const FIND_SHORTAGE: &str = "if this persists, check the CPU, network and disk of the nodes, and \
+                             reduce their load (docs/runbooks/slow-writes.md)";
 
 /// The severity of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +73,8 @@ pub enum ProblemKind {
     /// A node's data is not encrypted, although its settings, another node, or the attributes of
     /// SQS queues or SNS topics suggest that it should be.
     NotEncrypted,
+    /// A node is slow, because it is short of a resource.
+    Overloaded(Resource),
     /// Added shards do not serve yet.
     Starting,
     /// Shards are being moved to other nodes.
@@ -105,6 +112,10 @@ impl ProblemKind {
             Self::TooFewReplicas => "too_few_replicas",
             Self::MoveBlocked => "move_blocked",
             Self::NotEncrypted => "not_encrypted",
+            Self::Overloaded(Resource::Cpu) => "short_of_cpu",
+            Self::Overloaded(Resource::Network) => "short_of_network",
+            Self::Overloaded(Resource::DiskSyncs) => "short_of_disk_syncs",
+            Self::Overloaded(Resource::DiskReads) => "short_of_disk_reads",
             Self::Starting => "starting",
             Self::Moving => "moving",
             Self::Leaving => "leaving",
@@ -135,7 +146,8 @@ impl ProblemKind {
             | Self::TooFewReplicas
             | Self::MoveBlocked
             | Self::NotEncrypted => Severity::Warning,
-            Self::Starting
+            Self::Overloaded(_)
+            | Self::Starting
             | Self::Moving
             | Self::Leaving
             | Self::TooFewShards
@@ -162,12 +174,17 @@ pub struct Problem {
 }
 
 /// Returns all problems, most severe first. `newest` is the highest feature level that all nodes
-/// support.
-pub(super) fn find_problems(description: &ClusterDescription, newest: u32) -> Vec<Problem> {
+/// support. The `late` nodes are connected, but have sent no recent status.
+pub(super) fn find_problems(
+    description: &ClusterDescription,
+    newest: u32,
+    late: &[NodeId],
+) -> Vec<Problem> {
     let mut problems = Vec::new();
+    quorum_problems(description, late, &mut problems);
     shard_problems(description, &mut problems);
     let members = description.nodes.iter().filter(|node| node.state != NodeState::Removed);
-    members.for_each(|node| node_problems(node, description, &mut problems));
+    members.for_each(|node| node_problems(node, description, late, &mut problems));
     if newest > description.feature_level {
         let text = format!(
             "all nodes support feature level {newest}, but the cluster is at level {}",
@@ -208,8 +225,7 @@ pub(super) fn stale_catalog(description: &ClusterDescription) -> Option<Problem>
 pub(super) fn no_response(nodes: Vec<NodeId>, since_ms: i64) -> Option<Problem> {
     nodes.first()?;
     let text = format!("{} did not respond in time", format_list("node", &nodes));
-    let advice = "retry; if this persists, check the network and the load of the nodes";
-    Some(Problem { nodes, since_ms, ..problem(ProblemKind::NoResponse, text, advice) })
+    Some(Problem { nodes, since_ms, ..problem(ProblemKind::NoResponse, text, FIND_SHORTAGE) })
 }
 
 /// Returns the warning about `count` untrue encryption attributes. It names no queue or topic,
@@ -283,10 +299,21 @@ impl AffectedShards {
     }
 }
 
-fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>) {
-    if let Some(group) =
-        AffectedShards::matching(description, |shard| !shard.has_quorum && !shard.is_halted())
+/// Reports the shards without a quorum. Only those that have lost too many connections or replicas
+/// get the advice for a disaster.
+fn quorum_problems(description: &ClusterDescription, late: &[NodeId], problems: &mut Vec<Problem>) {
+    let lacks_quorum = |shard: &ShardDescription| !shard.has_quorum && !shard.is_halted();
+    let is_slow = |shard: &ShardDescription| {
+        let states = shard.replicas.iter().map(|replica| replica.state);
+        let failed =
+            states.filter(|it| matches!(it, ReplicaState::Halted | ReplicaState::Rebuilding));
+        let disconnected = shard.unreachable_nodes().filter(|node| !late.contains(node)).count();
+        2 * (failed.count() + disconnected) < shard.replicas.len()
+    };
+    if let Some(mut group) =
+        AffectedShards::matching(description, |it| lacks_quorum(it) && !is_slow(it))
     {
+        group.unreachable.retain(|node| !late.contains(node));
         let has = group.text("has", "have");
         let text = format!("{has} no quorum: too many nodes are unreachable");
         let advice = format!(
@@ -296,6 +323,15 @@ fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>)
         );
         problems.push(group.problem(ProblemKind::NoQuorum, text, advice));
     }
+    if let Some(group) = AffectedShards::matching(description, |it| lacks_quorum(it) && is_slow(it))
+    {
+        let has = group.text("has", "have");
+        let text = format!("{has} no quorum: enough nodes are connected, but they respond late");
+        problems.push(group.problem(ProblemKind::NoQuorum, text, FIND_SHORTAGE));
+    }
+}
+
+fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>) {
     if let Some(group) =
         AffectedShards::matching(description, |shard| shard.has_quorum && shard.leader.is_none())
     {
@@ -331,13 +367,17 @@ fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>)
 fn node_problems(
     node: &NodeDescription,
     description: &ClusterDescription,
+    late: &[NodeId],
     problems: &mut Vec<Problem>,
 ) {
     let id = node.node;
     let mut add = |kind, text: String, advice: String| {
         problems.push(Problem { nodes: vec![id], ..problem(kind, text, advice) });
     };
-    if !node.reachable {
+    if late.contains(&id) {
+        let text = format!("node {id} is connected, but did not respond in time");
+        add(ProblemKind::NoResponse, text, FIND_SHORTAGE.to_owned());
+    } else if !node.reachable {
         let text = format!("node {id} ({}) is unreachable", node.peer_address);
         let is_needed = |shard: &ShardDescription| {
             !shard.has_quorum && (shard.shard == ShardId::CATALOG || shard.voters.contains(&id))

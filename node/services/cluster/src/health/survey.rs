@@ -1,7 +1,7 @@
 //! Polls the status of all nodes and their replicas, and tracks how long nodes have been
 //! unreachable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -25,12 +25,14 @@ pub(crate) type Reports = BTreeMap<NodeId, Arc<StatusResponse>>;
 /// on slow networks).
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A node whose last report is older than this counts as unreachable, even if it is connected.
+/// The replicas of a node whose last report is older than this count as unavailable, even if it is
+/// connected. The age includes the time that the node took to respond.
 const REPORT_TTL: Duration = Duration::from_secs(10);
 
 /// The cached status reports of the other nodes.
 #[derive(Default)]
 pub(crate) struct Survey {
+    /// Each report with the time of its request.
     reports: Mutex<BTreeMap<NodeId, (Instant, Arc<StatusResponse>)>>,
     unreachable: Mutex<BTreeMap<NodeId, i64>>,
     /// The disk id that this node had when a peer reported it as removed.
@@ -66,30 +68,60 @@ impl Cluster {
     /// Like [`poll_peers`](Self::poll_peers). After the first report, awaits each further one for
     /// at most `patience`.
     pub(super) async fn poll_peers_within(&self, patience: Duration) {
-        let disk = self.disk();
-        let request = StatusRequest { from_node: self.0.node.0, disk: disk.0.to_vec().into() };
-        let others = self.known_nodes().into_iter().filter(|(node, _)| *node != self.0.node);
-        let requests =
-            others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(node, address)| {
-                let (mut peer, request) = (self.member_peer(node, &address), request.clone());
-                async move { self.with_timeout(peer.status(self.request(request))).await.ok() }
-            });
-        let mut requests: FuturesUnordered<_> = requests.collect();
         let mut timeout = self.0.options.call_timeout();
-        while let Ok(Some(response)) = tokio::time::timeout(timeout, requests.next()).await {
-            let Some(mut response) = response else { continue };
-            timeout = timeout.min(patience);
-            // Earlier releases do not set this field.
-            response.disk_full |=
-                response.low_disk && response.free_bytes < self.0.free_bytes_append_min;
-            let survey = &self.0.health.survey;
-            if response.removed {
-                *survey.removed.lock().unwrap_or_else(PoisonError::into_inner) = Some(disk);
+        let requests =
+            self.connected_peers().map(|(node, address)| self.poll_peer(node, address, timeout));
+        let mut requests: FuturesUnordered<_> = requests.collect();
+        while let Ok(Some((_, has_responded))) =
+            tokio::time::timeout(timeout, requests.next()).await
+        {
+            if has_responded {
+                timeout = timeout.min(patience);
             }
-            let report = (Instant::now(), Arc::new(response));
-            let mut reports = survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
-            reports.insert(NodeId(report.1.node_id), report);
         }
+    }
+
+    /// Polls each node periodically, so that a slow one has time to respond and delays no other.
+    /// Never returns.
+    pub(super) async fn keep_polling(&self) {
+        let (mut requests, mut pending) = (FuturesUnordered::new(), BTreeSet::new());
+        loop {
+            let idle = self.connected_peers().filter(|(node, _)| pending.insert(*node));
+            requests.extend(idle.map(|(node, address)| self.poll_peer(node, address, REPORT_TTL)));
+            let next = Instant::now() + self.health_interval() * 2;
+            while let Ok(Some((node, _))) = tokio::time::timeout_at(next, requests.next()).await {
+                pending.remove(&node);
+            }
+            tokio::time::sleep_until(next).await;
+        }
+    }
+
+    fn connected_peers(&self) -> impl Iterator<Item = (NodeId, String)> {
+        let nodes = self.known_nodes().into_iter();
+        nodes.filter(|(node, _)| *node != self.0.node && self.0.raft.reachable(*node))
+    }
+
+    /// Requests a node's report, and caches it. Returns the node, and whether it has responded.
+    async fn poll_peer(&self, node: NodeId, address: String, timeout: Duration) -> (NodeId, bool) {
+        let (disk, sent_at) = (self.disk(), Instant::now());
+        let request = StatusRequest { from_node: self.0.node.0, disk: disk.0.to_vec().into() };
+        let mut peer = self.member_peer(node, &address);
+        let Ok(Ok(response)) = tokio::time::timeout(timeout, peer.status(request)).await else {
+            return (node, false);
+        };
+        let mut report = response.into_inner();
+        // Earlier releases do not set this field.
+        report.disk_full |= report.low_disk && report.free_bytes < self.0.free_bytes_append_min;
+        let survey = &self.0.health.survey;
+        if report.removed {
+            *survey.removed.lock().unwrap_or_else(PoisonError::into_inner) = Some(disk);
+        }
+        let mut reports = survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let sender = NodeId(report.node_id);
+        if reports.get(&sender).is_none_or(|(at, _)| *at <= sent_at) {
+            reports.insert(sender, (sent_at, Arc::new(report)));
+        }
+        (node, true)
     }
 
     /// Polls the other nodes, and returns one of `nodes` whose replica of `shard` may await the
@@ -109,13 +141,6 @@ impl Cluster {
             }
             Some(_) | None => self.0.raft.reachable(*node),
         })
-    }
-
-    /// Returns the nodes that a peer cannot reach, according to its latest report.
-    pub(crate) fn reported_unreachable(&self, peer: NodeId) -> Vec<NodeId> {
-        let reports = self.0.health.survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
-        let nodes = reports.get(&peer).into_iter().flat_map(|(_, it)| &it.unreachable_nodes);
-        nodes.copied().map(NodeId).collect()
     }
 
     /// Whether a peer has reported that this node, with its current disk, was removed.
@@ -188,6 +213,7 @@ impl Cluster {
         let catching_up = !self.0.health.latest().has_caught_up;
         let unreachable = self.known_nodes().into_keys().filter(|it| !self.0.raft.reachable(*it));
         let waiting_moves = self.0.autopilot.lock().waiting.clone();
+        let shortages = self.0.health.shortages().report();
         StatusResponse {
             node_id: self.0.node.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -204,6 +230,7 @@ impl Cluster {
             damaged_batches: super::damage::report(self.0.raft.damaged_batches()),
             unreachable_nodes: unreachable.map(|node| node.0).collect(),
             waiting_moves,
+            shortages,
         }
     }
 

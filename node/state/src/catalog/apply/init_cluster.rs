@@ -55,6 +55,7 @@ pub(super) fn apply(
         bootstrap_shard_count: None,
         hashed_shard_count: None,
         last_backup_ms: None,
+        outages: None,
         autopilot: (init.feature_level >= FeatureLevel::AUTOPILOT)
             .then_some(AutopilotMode::Balance),
     };

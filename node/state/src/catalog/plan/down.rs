@@ -1,4 +1,4 @@
-//! Plans the replacement of replicas on nodes that stay down. Those nodes remain members.
+//! Plans the replacement of replicas that stay down. Their nodes remain members.
 
 use kontiki_storage::id::{NodeId, ShardId};
 
@@ -9,48 +9,39 @@ use crate::catalog::{MoveReason, Placement};
 const REASON: MoveReason = MoveReason::NodeDown;
 
 impl Planner<'_> {
-    /// Redirects the moves whose new node is down or cannot write, and replaces one voter of each
-    /// other shard that has one on a node that is down, unless a running move can finish first.
+    /// Redirects the moves whose new replica is down, and replaces one voter of each other shard
+    /// that has one that is down, unless a running move can finish first.
     pub(super) fn replace_down_nodes(&mut self) {
         for placement in self.catalog.placements().filter(|placement| placement.initialized) {
             let joining = Vec::from_iter(placement.joining_nodes());
-            let is_stalled = joining.iter().any(|node| self.stalls_moves(*node));
+            let observations = self.observations;
+            let outage = |node: &NodeId| observations.outage(placement.shard, *node);
+            let is_stalled = joining.iter().any(|node| outage(node) >= Some(Liveness::Suspect));
             let mut nodes = placement.desired_nodes();
             // A running move needs only a majority of its target, so it usually finishes first.
-            let down = nodes.iter().filter(|it| self.is_down(**it)).count();
+            let down = nodes.iter().filter(|it| outage(it) == Some(Liveness::Down)).count();
             if placement.target.is_some() && (is_stalled || 2 * down < nodes.len()) {
                 nodes.clone_from(&joining);
             }
             for node in nodes {
                 let required =
                     if joining.contains(&node) { Liveness::Suspect } else { Liveness::Down };
-                let Some(observed) = self.observations.nodes.get(&node) else { continue };
                 if !self.distribution.contains(node) || self.is_planned(placement) {
                     continue;
                 }
-                if observed.liveness >= Liveness::RecentlyDown {
-                    self.replace_down_node(placement, node, observed.liveness >= required);
-                } else if observed.keeps_rejecting_writes
-                    && joining.contains(&node)
-                    && self.observations.shards.contains_key(&placement.shard)
-                    && let Ok(to) = self.replacement(placement, node)
-                {
-                    self.replace(placement, Some(node), to.as_slice(), REASON);
+                if let Some(outage) = outage(&node) {
+                    self.replace_down_node(placement, node, outage >= required);
+                } else if observations.liveness(node) >= Some(required) {
+                    let has_leader = observations.shards.contains_key(&placement.shard);
+                    let blocker =
+                        if has_leader { Blocker::StillConnected(node) } else { Blocker::NoLeader };
+                    self.wait(placement, Some(node), REASON, blocker);
                 }
             }
             if is_stalled && !self.is_planned(placement) {
                 self.abandon_for_repair(placement);
             }
         }
-    }
-
-    fn is_down(&self, node: NodeId) -> bool {
-        self.observations.liveness(node) == Some(Liveness::Down)
-    }
-
-    fn stalls_moves(&self, node: NodeId) -> bool {
-        let observed = self.observations.nodes.get(&node);
-        observed.is_some_and(|it| it.liveness >= Liveness::Suspect || it.keeps_rejecting_writes)
     }
 
     /// Gives up a stuck move that cannot be redirected, if a voter that is down can be replaced
@@ -61,7 +52,7 @@ impl Planner<'_> {
             return;
         }
         let mut nodes = Vec::from_iter(placement.voters.iter().map(|voter| voter.node()));
-        let is_due = |node: &NodeId| self.is_down(*node) && shard.unreachable.contains(node);
+        let is_due = |node: &NodeId| shard.down.get(node) == Some(&Liveness::Down);
         let repair = nodes.iter().copied().filter(is_due).find_map(|from| {
             Some((from, self.target(placement.shard, &nodes, Some(from), DISK_PERCENT_MAX).ok()?))
         });
@@ -78,16 +69,12 @@ impl Planner<'_> {
     }
 
     fn replace_down_node(&mut self, placement: &Placement, node: NodeId, is_due: bool) {
-        let replacement = self.replacement(placement, node);
-        let checked = match self.observations.shards.get(&placement.shard) {
+        match self.replacement(placement, node) {
             // Every restart in a cluster of three nodes would otherwise report blocked moves.
-            _ if !is_due && replacement.is_err() => return,
-            _ if !is_due => Err(Blocker::RecentlyDown(node)),
-            None => Err(Blocker::NoLeader),
-            Some(shard) if !shard.unreachable.contains(&node) => Err(Blocker::StillConnected(node)),
-            Some(_) => replacement,
-        };
-        match checked {
+            Err(_) if !is_due => {}
+            Ok(_) if !is_due => {
+                self.wait(placement, Some(node), REASON, Blocker::RecentlyDown(node))
+            }
             // Two redirected moves could otherwise each wait for a node that the other one uses.
             Ok(to) if placement.target.is_some() => {
                 self.replace(placement, Some(node), to.as_slice(), REASON);
@@ -102,7 +89,11 @@ impl Planner<'_> {
         let present = self.nodes(placement);
         // Keeping the voter that was to leave copies nothing. The next plan may move it elsewhere.
         let mut leaving = placement.leaving_nodes().filter(|it| !present.contains(it));
-        let can_stay = |it: &NodeId| self.distribution.contains(*it) && self.is_available(*it);
+        let can_stay = |it: &NodeId| {
+            self.distribution.contains(*it)
+                && self.is_available(*it)
+                && self.observations.outage(placement.shard, *it).is_none()
+        };
         if placement.joining_nodes().count() == 1
             && let Some(voter) = leaving.find(can_stay)
         {

@@ -20,6 +20,15 @@ impl Observations {
         self.nodes.get(&node).map(|node| node.liveness)
     }
 
+    /// Returns for how long a replica has been down; `None` if it works, or that is unknown.
+    pub(super) fn outage(&self, shard: ShardId, node: NodeId) -> Option<Liveness> {
+        self.shards.get(&shard)?.down.get(&node).copied()
+    }
+
+    pub(super) fn was_abandoned(&self, shard: ShardId, node: NodeId) -> bool {
+        self.shards.get(&shard).is_some_and(|it| it.abandoned.contains(&node))
+    }
+
     pub(super) fn bytes(&self, shard: ShardId) -> Option<u64> {
         self.shards.get(&shard)?.bytes
     }
@@ -38,8 +47,6 @@ pub struct NodeObservation {
     pub liveness: Liveness,
     /// Whether its disk is stalled, or so full that it rejects records.
     pub rejects_writes: bool,
-    /// Whether it has rejected writes for long enough that moves to it are redirected.
-    pub keeps_rejecting_writes: bool,
     /// The usage of its disk, if known.
     pub disk: Option<DiskUsage>,
     /// Whether a replica has left the node so recently that `disk` may still include it.
@@ -53,7 +60,8 @@ impl NodeObservation {
     }
 }
 
-/// A node's reachability, from the longest uptime to the longest downtime.
+/// The state of a node or replica, from the longest uptime to the longest downtime. A node is down
+/// while it is unreachable, and a replica while it does not work for any reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Liveness {
     /// Reachable for long enough to be balanced.
@@ -61,11 +69,11 @@ pub enum Liveness {
     Up,
     /// Reachable for a shorter time.
     RecentlyUp,
-    /// Unreachable, perhaps because it is restarting.
+    /// Down, perhaps because it is restarting.
     RecentlyDown,
-    /// Unreachable for long enough that moves to it are redirected.
+    /// Down for long enough that moves to it are redirected.
     Suspect,
-    /// Unreachable for long enough that its replicas are replaced.
+    /// Down for long enough to be replaced.
     Down,
 }
 
@@ -102,6 +110,8 @@ pub struct ShardObservation {
     pub bytes: Option<u64>,
     /// The nodes of the voters that have not caught up, for any reason.
     pub lagging: Vec<NodeId>,
-    /// The nodes that the leader cannot reach.
-    pub unreachable: Vec<NodeId>,
+    /// The nodes whose replica is down, and for how long.
+    pub down: BTreeMap<NodeId, Liveness>,
+    /// The nodes that seem to work, but whose replica was recently given up.
+    pub abandoned: Vec<NodeId>,
 }

@@ -134,7 +134,14 @@ impl<'a> Planner<'a> {
         let is_urgent = from.is_some_and(|node| !self.is_available(node));
         let rank = |node: &NodeId| {
             let is_busy = self.is_receiving(*node);
-            (crowding(*node), is_urgent && is_busy, distribution.replicas(*node), is_busy)
+            let has_failed = self.observations.was_abandoned(shard, *node);
+            (
+                has_failed,
+                crowding(*node),
+                is_urgent && is_busy,
+                distribution.replicas(*node),
+                is_busy,
+            )
         };
         nodes.into_iter().min_by_key(rank).ok_or(Blocker::NoSpace(percent))
     }

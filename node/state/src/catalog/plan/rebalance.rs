@@ -164,6 +164,10 @@ impl<'a> Planner<'a> {
         let mut others = self.nodes(placement);
         others.retain(|node| *node != from);
         let crowding = |node| self.distribution.same_rack_count(node, &others);
-        !others.contains(&to) && crowding(to) <= crowding(from) && self.is_movable(placement)
+        !others.contains(&to)
+            && crowding(to) <= crowding(from)
+            && self.is_movable(placement)
+            && (self.pace == Pace::Immediate
+                || !self.observations.was_abandoned(placement.shard, to))
     }
 }

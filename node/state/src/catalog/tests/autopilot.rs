@@ -2,6 +2,8 @@
 
 mod convergence;
 
+use std::collections::BTreeMap;
+
 use kontiki_storage::id::{NodeId, ShardId};
 
 use super::any_order::settle;
@@ -10,7 +12,7 @@ use crate::catalog::plan::{
     self, Blocker, DiskUsage, Liveness, NodeObservation, Observations, ShardObservation,
 };
 use crate::catalog::{
-    AutopilotMode, Catalog, Command, FeatureLevel, InitCluster, Limits, MoveReason,
+    AutopilotMode, Catalog, Command, FeatureLevel, InitCluster, Limits, MoveReason, Outage,
 };
 use crate::fixtures::Scripted as _;
 
@@ -82,8 +84,8 @@ impl Fixture {
     fn set(&mut self, node: u32, liveness: Liveness) {
         self.node(node).liveness = liveness;
         let down = self.observed.nodes.iter().filter(|(_, it)| it.liveness > Liveness::RecentlyUp);
-        let down = Vec::from_iter(down.map(|(node, _)| *node));
-        self.observed.shards.values_mut().for_each(|it| it.unreachable.clone_from(&down));
+        let down = BTreeMap::from_iter(down.map(|(node, it)| (*node, it.liveness)));
+        self.observed.shards.values_mut().for_each(|it| it.down.clone_from(&down));
     }
 
     /// Sets the usage of the first disks and the size of the first data shards, in percent.
@@ -216,11 +218,47 @@ fn a_rolling_upgrade_moves_nothing_even_in_an_uneven_cluster() {
 fn a_replacement_needs_a_leader_that_cannot_reach_the_node_either() {
     let mut cluster = Fixture::new("---", "-", 2).with_mode(AutopilotMode::Repair);
     cluster.set(3, Liveness::Down);
-    cluster.shard(0).unreachable.clear();
+    cluster.shard(0).down.clear();
     cluster.observed.shards.remove(&ShardId(1));
     let blockers = Vec::from_iter(cluster.plan().waiting.iter().map(|it| it.blocker));
     assert_eq!(blockers, [Blocker::StillConnected(NodeId(3)), Blocker::NoLeader]);
     assert_eq!(cluster.start(), ["2 [1, 2, 4] node_down"]);
+}
+
+#[test]
+fn a_replica_that_is_down_on_a_running_node_is_replaced_and_is_no_fallback() {
+    let mut cluster = Fixture::new("---", "--", 2).with_mode(AutopilotMode::Repair);
+    cluster.shard(2).down.insert(NodeId(3), Liveness::Suspect);
+    cluster.assert_waits(Blocker::RecentlyDown(NodeId(3)));
+    cluster.shard(2).down.insert(NodeId(3), Liveness::Down);
+    assert_eq!(cluster.start(), ["2 [1, 2, 4] node_down"]);
+    cluster.shard(2).down.insert(NodeId(4), Liveness::Suspect);
+    assert_eq!(cluster.start(), ["2 [1, 2, 5] node_down"]);
+}
+
+#[test]
+fn a_node_whose_replica_was_given_up_is_the_last_choice_for_its_shard() {
+    let mut cluster = Fixture::new("---", "--", 3);
+    (0..=3).for_each(|shard| cluster.shard(shard).abandoned.push(NodeId(4)));
+    cluster.converge();
+    assert_eq!(cluster.counts()[3], 0);
+    cluster.set(3, Liveness::Down);
+    cluster.converge();
+    assert_eq!(cluster.counts(), [3, 3, 0, 0, 3]);
+}
+
+#[test]
+fn outages_are_stored_and_leave_nothing_behind() {
+    let mut state = Fixture::new("---", "", 1).state;
+    let before = state.catalog.cluster().cloned();
+    let outage = Outage { shard: ShardId(1), node: NodeId(3), duration_ms: 7 };
+    let command = Command::RecordOutages(vec![outage]);
+    assert_eq!(minicbor::to_vec(&command).unwrap(), [0x82, 0x18, 73, 0x81, 0x81, 0x83, 1, 3, 7]);
+    state.apply(&command).unwrap();
+    state.reload();
+    assert_eq!(state.catalog.outages(), [outage]);
+    state.apply(&Command::RecordOutages(Vec::new())).unwrap();
+    assert_eq!(state.catalog.cluster(), before.as_ref());
 }
 
 #[test]
@@ -301,7 +339,8 @@ fn a_stuck_copy_delays_no_repair_and_leaves_a_node_that_cannot_write() {
     cluster.pin(1, &[1, 2, 4]);
     cluster.set(3, Liveness::Down);
     assert_eq!(cluster.start(), ["0 [1, 2, 5] node_down"]);
-    (cluster.node(4).rejects_writes, cluster.node(4).keeps_rejecting_writes) = (true, true);
+    cluster.node(4).rejects_writes = true;
+    cluster.shard(1).down.insert(NodeId(4), Liveness::Suspect);
     assert_eq!(cluster.start(), ["1 [1, 2, 5] node_down"]);
 }
 

@@ -65,7 +65,7 @@ fn cluster() -> ClusterDescription {
 }
 
 fn texts(description: &ClusterDescription) -> Vec<String> {
-    find_problems(description, 3).into_iter().map(|problem| problem.text).collect()
+    find_problems(description, 3, &[]).into_iter().map(|problem| problem.text).collect()
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn losing_two_of_three_nodes_reports_no_quorum_with_advice() {
     ];
     assert_eq!(texts(&description), expected);
     assert!(!description.is_healthy());
-    let problems = find_problems(&description, 3);
+    let problems = find_problems(&description, 3, &[]);
     assert!(problems[0].advice.starts_with("restart nodes 2 and 3,"), "{problems:?}");
     assert!(problems[0].advice.contains("`kontiki recover`"), "{problems:?}");
     assert!(problems.iter().all(|it| !it.advice.contains("remove-node")), "{problems:?}");
@@ -129,10 +129,10 @@ fn all_problems_are_reported_most_severe_first() {
 
 #[test]
 fn a_level_that_all_nodes_support_can_be_raised() {
-    let problems = find_problems(&cluster(), 4);
+    let problems = find_problems(&cluster(), 4, &[]);
     assert_eq!(problems.len(), 1);
     assert!(problems[0].advice.contains("raise-feature-level"), "{problems:?}");
-    assert_eq!(find_problems(&cluster(), 2), []);
+    assert_eq!(find_problems(&cluster(), 2, &[]), []);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn reachable_nodes_without_data_get_the_advice_to_recover_and_not_to_wait() {
     let mut description = cluster();
     description.shards[1].leader = None;
     let advice = |description: &ClusterDescription| -> Vec<String> {
-        find_problems(description, 3).into_iter().map(|problem| problem.advice).collect()
+        find_problems(description, 3, &[]).into_iter().map(|problem| problem.advice).collect()
     };
     assert!(advice(&description)[0].starts_with("wait"));
     description.shards[1].replicas[0].state = ReplicaState::Rebuilding;
@@ -229,4 +229,27 @@ fn only_an_unhindered_automatic_move_with_full_redundancy_is_healthy() {
     assert!(!is_healthy_after(|it| it.shards[1].leader = None));
     assert!(!is_healthy_after(|it| it.moves[0].is_blocked = true));
     assert!(!is_healthy_after(|it| it.moves[0].to.clear()));
+}
+
+#[test]
+fn slow_nodes_are_not_unreachable_and_get_no_advice_for_a_disaster() {
+    let mut description = cluster();
+    (description.shards[1].has_quorum, description.shards[1].leader) = (false, None);
+    let mut late = Vec::new();
+    for at in 0..3 {
+        let problems = find_problems(&description, 3, &late);
+        assert_eq!((problems[0].kind, problems.len()), (ProblemKind::NoQuorum, 1 + at));
+        for problem in problems {
+            assert!(problem.text.contains("connected, but"), "{problem:?}");
+            assert_eq!(problem.advice, FIND_SHORTAGE);
+        }
+        description.nodes[at].reachable = false;
+        description.shards[1].replicas[at].state = ReplicaState::Unreachable;
+        late.push(description.nodes[at].node);
+    }
+    let mut emptied = description.clone();
+    emptied.shards[1].replicas[1].state = ReplicaState::Rebuilding;
+    assert!(find_problems(&emptied, 3, &late[..2])[0].advice.contains(RECOVER));
+    let problems = find_problems(&description, 3, &late[..1]);
+    assert!(problems[0].advice.starts_with("restart nodes 2 and 3,"), "{problems:?}");
 }
