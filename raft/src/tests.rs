@@ -88,7 +88,7 @@ pub(crate) fn serve(
     let node = start_with_peers(config, peers);
     let incoming = stream::unfold(listener, |listener| async move {
         let accepted = listener.accept().await.map(|(connection, _)| connection);
-        Some((accepted, listener))
+        Some((accepted.inspect(|it| it.set_nodelay(true).unwrap()), listener))
     });
     tokio::spawn(Server::builder().add_service(node.service()).serve_with_incoming(incoming));
     node

@@ -148,6 +148,7 @@ async fn stop_first(nodes: &[TestNode], closes_connections: bool) {
     let others = others.map(|node| (node, node.0.to_string())).collect();
     for node in nodes[1..].iter().filter(|_| closes_connections) {
         node.raft.set_peers(&others);
+        nodes[0].raft.set_peers(&[].into());
     }
 }
 

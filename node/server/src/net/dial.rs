@@ -105,10 +105,7 @@ async fn connect_secured(
 ) -> io::Result<Box<dyn Stream>> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
-    #[cfg(target_os = "linux")]
     socket2::SockRef::from(&stream).set_tcp_user_timeout(ack_timeout)?;
-    #[cfg(not(target_os = "linux"))]
-    let _ = ack_timeout;
     let mut stream: Box<dyn Stream> = match tls {
         None => Box::new(stream),
         Some(tls) => Box::new(tls.connect(&host, stream).await?),
