@@ -9,7 +9,7 @@ mod sender;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use kontiki_client::{Acks, Client, Compression, Header, ProducerOptions};
+use kontiki_client::{Acks, Client, Compression, Header, ProducerOptions, v1};
 
 use super::globals::bytes;
 use super::lines::ENCODING;
@@ -177,6 +177,21 @@ async fn sender(
     args: &ProduceArgs,
     globals: &Globals,
 ) -> Result<Sender, CommandError> {
-    let producer = client.producer(args.options(globals)).await?;
+    let mut options = args.options(globals);
+    if let Some(limit) = Box::pin(batch_limit(client, &args.topic)).await {
+        // Compression can enlarge a batch, and the producer accepts no smaller size.
+        options.batch_bytes = (limit / 2).clamp(1_024, options.batch_bytes);
+    }
+    let producer = client.producer(options).await?;
     Ok(Sender::new(producer, args.topic.clone(), args.file.is_some()))
+}
+
+/// Returns the topic's `message_bytes_max`, if it is readily available. Producing needs neither the
+/// catalog nor the permission to read settings.
+async fn batch_limit(client: &Client, topic: &str) -> Option<usize> {
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+    let (admin, request) = (client.admin(), v1::DescribeTopicRequest { topic: topic.to_owned() });
+    let described =
+        tokio::time::timeout(TIMEOUT, admin.describe_topic(request)).await.ok()?.ok()?;
+    described.settings.get("message_bytes_max")?.parse().ok()
 }

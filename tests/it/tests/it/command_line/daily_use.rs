@@ -121,6 +121,8 @@ fn input_is_split_as_asked(shell: &Shell) {
     shell.expect("$K queue purge many", 0, "1200 messages");
     shell.write("long", &format!("{}\n", "x".repeat(10_000)).repeat(150));
     shell.run("$K queue create small --set message_bytes_max=35000");
+    shell.run("$K topic create narrow --set message_bytes_max=35000");
+    shell.expect("$K produce narrow <long", 0, "150 records");
     for queue in ["many", "small"] {
         shell.run(&format!("$K queue send {queue} --input lines <long"));
         shell.run(&format!("$K publish '' --key {queue} <long"));
