@@ -184,7 +184,8 @@ impl Cluster {
         let view = self.view();
         let (now, now_ms) = (Instant::now(), self.0.raft.time_ms());
         let clocks = self.0.raft.clock_offsets();
-        let round_trips = self.0.raft.measured_round_trips();
+        let mut round_trips = self.0.raft.measured_round_trips();
+        round_trips.retain(|(peer, _)| !overload::delays_link(&view.reports, [self.0.node, *peer]));
         let slow = problems::slow_links(self.0.node, &round_trips, self.0.raft.round_trip_limit());
         let leaders = leaders::leaders(&view.reports);
         let halted = halted::replicas(&view.reports);

@@ -164,6 +164,15 @@ impl Cluster {
     }
 }
 
+/// Whether a shortage explains a long round trip between two nodes. Other timeouts would not help.
+pub(super) fn delays_link(reports: &Reports, ends: [NodeId; 2]) -> bool {
+    let mut shortages =
+        ends.iter().filter_map(|node| reports.get(node)).flat_map(|it| &it.shortages);
+    shortages.any(|it| {
+        it.resource == Resource::Cpu.name() || ends.iter().any(|end| it.peers.contains(&end.0))
+    })
+}
+
 /// Returns a problem for each shortage that a node reports.
 pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
     reports.iter().flat_map(|(node, report)| {
@@ -207,6 +216,7 @@ mod tests {
         let shortages = ["network", "later"].map(shortage).to_vec();
         let report = StatusResponse { shortages, ..StatusResponse::default() };
         let reports = Reports::from([(NodeId(1), report.into())]);
+        assert_eq!([2, 4].map(|it| delays_link(&reports, [NodeId(it), NodeId(1)])), [true, false]);
         assert_eq!(
             Vec::from_iter(problems(&reports).map(|it| it.text)),
             ["node 1 is short of network bandwidth: entries for nodes 2 and 3 wait up to 700 ms"]
