@@ -123,6 +123,7 @@ pub const KINDS: &[FaultKind] = &[
     connections::BLACKHOLE,
     order::LATE_FOLLOWERS,
     order::SLOW_HANDOVER,
+    order::RETURNING_LEADER,
     SCENARIO,
 ];
 

@@ -77,7 +77,7 @@ pub enum Profile {
     Moves,
     /// No faults, but full links and slow reads, with default settings.
     Overload,
-    /// Pipelined writes, while followers are late or a slow leader transfers its leadership.
+    /// Pipelined writes, while followers are late or the leadership moves.
     Order,
 }
 
@@ -160,7 +160,7 @@ impl Profile {
             Self::Growth => "shards and nodes are added, with the faults of each profile in turn",
             Self::Moves => "partitions move between shards, with the faults of each profile",
             Self::Overload => "no faults, but full links and slow reads, with default settings",
-            Self::Order => "pipelined writes, with late followers or transfers by a slow leader",
+            Self::Order => "pipelined writes, with late followers or leadership transfers",
         }
     }
 
@@ -356,7 +356,8 @@ impl SeedParams {
             }
             Profile::Overload => Self { work_ms: work_ms(12_000), ..params.with_overload() },
             Profile::Order => {
-                let kind = if seed.is_multiple_of(2) { "late-followers" } else { "slow-handover" };
+                let kind =
+                    ["late-followers", "slow-handover", "returning-leader"][seed as usize % 3];
                 Self { work_ms: work_ms(12_000), ..params.with_pipelines(kind) }
             }
             Profile::Restore => {

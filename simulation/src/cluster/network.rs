@@ -36,6 +36,8 @@ pub enum Scope {
     Control,
     /// The connections for Raft entries, including future ones.
     Entries,
+    /// The connections for forwarded requests, including future ones.
+    Dedicated,
     /// All but the control connections, including future ones.
     Data,
     /// All connections, including future ones.
@@ -71,6 +73,7 @@ impl Blackhole {
             Scope::One(address) => address == origin,
             Scope::Control => role == Role::Control,
             Scope::Entries => role == Role::Entries,
+            Scope::Dedicated => role == Role::Dedicated,
             Scope::Data => role != Role::Control,
             Scope::All => true,
         };

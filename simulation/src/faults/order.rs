@@ -57,40 +57,96 @@ pub const SLOW_HANDOVER: FaultKind = FaultKind {
     description: "a leader whose syncs take 0.4 to 0.9 seconds transfers its leadership",
     membership: true,
     duration_ms: (2_500, 4_500),
-    create: |rng| Box::new(SlowHandover { rng, node: 0, transfer: None }),
+    create: |rng| Box::new(SlowHandover { rng, node: 0, transfers: Transfers::default() }),
     ..DEFAULTS
 };
 
 struct SlowHandover {
     rng: SmallRng,
     node: u32,
-    transfer: Option<(Ms, AdminCommand)>,
+    transfers: Transfers,
 }
 
 impl Fault for SlowHandover {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let ShardVoters { shard, leader, others } = pick_shard(cluster, &mut self.rng)?;
-        if !cluster.may_impair(leader) {
-            return Err("too many nodes would be impaired".to_owned());
-        }
+        let (shard, leader, to) = impair_leader(cluster, &mut self.rng, number)?;
         self.node = leader;
-        cluster.impair(leader, number);
         let sync_ms = self.rng.random_range(400..900);
         cluster.nodes[&leader].set_sync_ms(sync_ms);
-        let to = *others.choose(&mut self.rng).expect("the shard has another voter");
-        let at = cluster.now() + self.rng.random_range(300..1_500);
-        self.transfer = Some((at, AdminCommand::Transfer { shard, to, through: None }));
+        self.transfers.add(cluster.now() + self.rng.random_range(300..1_500), shard, leader, to);
         Ok(format!("shard {shard}: n{leader} to n{to}, syncs take {sync_ms} ms"))
     }
 
     fn tick(&mut self, cluster: &mut Cluster, _: usize) {
-        let is_due = |at: Ms| cluster.now() >= at && !cluster.operator.is_busy();
-        if let Some((_, transfer)) = self.transfer.take_if(|(at, _)| is_due(*at)) {
-            cluster.operator.command(transfer);
-        }
+        self.transfers.request_due(cluster);
     }
 
     fn end(&mut self, cluster: &mut Cluster, _: usize) {
         cluster.nodes[&self.node].set_sync_ms(cluster.params.sync_ms);
+    }
+}
+
+/// Forwarded writes reach a leader only after they were resent to its successor.
+pub const RETURNING_LEADER: FaultKind = FaultKind {
+    name: "returning-leader",
+    description: "requests forwarded to a leader arrive after it has lost and regained leadership",
+    membership: true,
+    duration_ms: (2_500, 3_500),
+    create: |rng| Box::new(ReturningLeader { rng, transfers: Transfers::default() }),
+    ..DEFAULTS
+};
+
+struct ReturningLeader {
+    rng: SmallRng,
+    transfers: Transfers,
+}
+
+impl Fault for ReturningLeader {
+    fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
+        let (shard, leader, to) = impair_leader(cluster, &mut self.rng, number)?;
+        let (scope, direction) = (Scope::Dedicated, Direction::Inbound);
+        cluster.block(Blackhole { node: leader, scope, direction }, number);
+        self.transfers.add(cluster.now() + 200, shard, leader, to);
+        self.transfers.add(cluster.now() + 1_800, shard, to, leader);
+        Ok(format!("shard {shard}: n{leader} to n{to} and back"))
+    }
+
+    fn tick(&mut self, cluster: &mut Cluster, _: usize) {
+        self.transfers.request_due(cluster);
+    }
+
+    fn end(&mut self, cluster: &mut Cluster, number: usize) {
+        cluster.heal_links(number);
+    }
+}
+
+/// Counts a random shard's leader as impaired. Returns the shard, its leader and another voter.
+fn impair_leader(
+    cluster: &mut Cluster,
+    rng: &mut SmallRng,
+    number: usize,
+) -> Result<(u32, u32, u32), String> {
+    let ShardVoters { shard, leader, others } = pick_shard(cluster, rng)?;
+    if !cluster.may_impair(leader) {
+        return Err("too many nodes would be impaired".to_owned());
+    }
+    cluster.impair(leader, number);
+    Ok((shard, leader, *others.choose(rng).expect("the shard has another voter")))
+}
+
+/// Planned leadership transfers, in the order of their times.
+#[derive(Default)]
+struct Transfers(Vec<(Ms, AdminCommand)>);
+
+impl Transfers {
+    fn add(&mut self, at: Ms, shard: u32, from: u32, to: u32) {
+        self.0.push((at, AdminCommand::Transfer { shard, to, through: Some(from) }));
+    }
+
+    fn request_due(&mut self, cluster: &Cluster) {
+        let is_due = self.0.first().is_some_and(|(at, _)| cluster.now() >= *at);
+        if is_due && !cluster.operator.is_busy() {
+            cluster.operator.command(self.0.remove(0).1);
+        }
     }
 }

@@ -8,7 +8,7 @@ pub(super) const SCRIPTS: &[Script] = &[
     Script {
         name: "script-pipelines",
         mutants: &["order-unchecked"],
-        configure: |it| it.with_pipelines("slow-handover").with_work_ms(20_000),
+        configure: |it| it.with_pipelines("returning-leader"),
     },
     Script {
         name: "script-subscription",
