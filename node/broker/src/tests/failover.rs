@@ -95,13 +95,11 @@ async fn idempotent_writes_to_a_stalled_leader_are_stored_once_and_in_order() {
 }
 
 #[tokio::test]
-async fn a_non_idempotent_write_has_an_unknown_outcome_after_failover() {
+async fn a_non_idempotent_write_that_a_stalled_leader_has_not_committed_is_stored_once() {
     let cluster = cluster_with_record().await;
     let node = cluster.follower("t");
     cluster.stall(cluster.leader("t"));
-    let error = soon("failover", node.write_one(None)).await.expect_err("unknown outcome");
-    assert_eq!((error.kind, error.code), (Kind::Unknown, Code::OUTCOME_UNKNOWN));
-    soon("the new leader responds", node.write_one(None)).await.expect("stored");
+    soon("failover", node.write_one(None)).await.expect("resent after the fence");
     assert_eq!(node.values().await, ["0", "plain"]);
 }
 

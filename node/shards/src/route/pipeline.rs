@@ -341,10 +341,12 @@ impl Pipeline {
             window.fence()
         };
         if let Some(fence) = fence {
+            // Waiting delays nothing: later commands could not be applied before the fence.
+            let within = Duration::from_millis(router.0.options.timeout_ms);
             let last = tokio::select! {
                 biased;
                 () = self.round_empty() => return,
-                last = timeout(patience, self.send_fence(router, leader, fence, patience)) => {
+                last = timeout(within, self.send_fence(router, leader, fence, within)) => {
                     last.ok().flatten()
                 }
                 _ = router.successor(self.shard, leader) => None,

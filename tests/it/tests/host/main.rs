@@ -10,6 +10,7 @@ mod connections;
 mod default_ports;
 mod engine;
 mod full_disks;
+mod write_order;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -87,6 +88,14 @@ fn main() -> ExitCode {
         trial("no_runtime_thread_waits_for_a_disk_read", &seccomp(), || {
             SlowDisk::run(cold_reads::no_runtime_thread_waits_for_a_disk_read).unwrap();
         }),
+        trial("a_slow_leader_hands_over_without_reordering_writes", &seccomp(), || {
+            SlowDisk::run(write_order::a_slow_leader_hands_over_without_reordering_writes).unwrap();
+        }),
+        trial(
+            "late_followers_delay_writes_without_refusing_them",
+            &Ok(()),
+            write_order::late_followers_delay_writes_without_refusing_them,
+        ),
         trial("ten_thousand_idle_connections", &files, connections::ten_thousand_idle_connections),
         trial(
             "only_an_explicit_registry_port_in_use_prevents_startup",

@@ -19,6 +19,7 @@
 //! | `damaged_batches` | record batches without an intact copy |
 //! | `damaged_rows` | SST files that are damaged beyond their parity |
 //! | `slow_disks` | elections and publishes while syncs are slow |
+//! | `slow_links` | a batch that fills the links between nodes for seconds |
 //! | `sizes` | empty, 50 kB and maximum-size messages on every path |
 //! | `compaction` | compacted topics: node failures, disk space, backup and restore |
 //! | `erasure` | deleted values in the files of running nodes |
@@ -92,6 +93,7 @@ mod self_recovery;
 mod sizes;
 mod slow_consumers;
 mod slow_disks;
+mod slow_links;
 mod subscriptions;
 mod traces;
 mod tracking;

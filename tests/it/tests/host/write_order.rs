@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kontiki_it::api::Api;
-use kontiki_it::slow_link::LinkSpeed;
+use kontiki_it::slow_disk::SlowDisk;
 use kontiki_it::{Cluster, LaunchConfig};
 use kontiki_proto::v1;
 use kontiki_records::{BatchBuilder, Compression, Limits};
@@ -15,9 +15,9 @@ use tokio_stream::StreamExt as _;
 const TOPIC: &str = "ordered";
 const CONFIG: &str = "[cluster]\nleader_keep_ms = 600000\n";
 
-async fn start(name: &str, config: &str, link: Option<LinkSpeed>) -> (Cluster, u32) {
+async fn start(name: &str, config: &str) -> (Cluster, u32) {
     let config = Some(format!("{CONFIG}{config}"));
-    let launch = LaunchConfig { config, link, ..LaunchConfig::default() };
+    let launch = LaunchConfig { config, ..LaunchConfig::default() };
     let mut cluster = Cluster::launch(name, 3, launch).await;
     cluster.create_topic(TOPIC, 1).await;
     cluster.wait_until_stable(3).await;
@@ -50,10 +50,10 @@ async fn write(node: Api, routing: v1::Routing, count: u64) -> Vec<Result<u64, v
     results.into_values().collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn late_followers_delay_writes_without_refusing_them() {
-    let config = "[raft]\nleader_patience_ms = 20000\n";
-    let (mut cluster, _) = start("late-followers", config, None).await;
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+pub async fn late_followers_delay_writes_without_refusing_them() {
+    let config = "[raft]\nleader_patience_ms = 10000\n";
+    let (mut cluster, _) = start("late-followers", config).await;
     let writes = tokio::spawn(write(cluster.api(1), v1::Routing::LeaderOnly, 200));
     while !writes.is_finished() {
         for (signal, ms) in [(Signal::STOP, 600), (Signal::CONT, 300)] {
@@ -64,17 +64,20 @@ async fn late_followers_delay_writes_without_refusing_them() {
     assert_eq!(writes.await.unwrap(), Vec::from_iter((0..200).map(Ok)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leader_changes_keep_the_order_without_any_grace_period() {
-    let link = LinkSpeed { bytes_per_second: 10_000_000, delay: Duration::from_millis(30) };
-    let config = "[broker.route]\nsettle_ms = 0\n";
-    let (mut cluster, shard) = start("handover-order", config, Some(link)).await;
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::disallowed_methods, reason = "each disk call has its own thread")]
+pub async fn a_slow_leader_hands_over_without_reordering_writes(disk: &SlowDisk) {
+    let (mut cluster, shard) = start("handover-order", "").await;
+    let slow = cluster.node(1).spec.data.clone();
+    disk.suspend(move |call| {
+        if !call.is_read && call.path.starts_with(&slow) {
+            std::thread::sleep(Duration::from_millis(700));
+        }
+    });
     let writes =
         [1, 2, 3].map(|node| tokio::spawn(write(cluster.api(node), v1::Routing::default(), 400)));
-    for node in [2, 3, 1, 2] {
-        sleep(Duration::from_millis(500)).await;
-        cluster.transfer_leadership(shard, node).await;
-    }
+    sleep(Duration::from_secs(2)).await;
+    cluster.transfer_leadership(shard, 2).await;
     for results in writes {
         let results = results.await.unwrap();
         let mut errors = results.iter().filter_map(|result| result.as_ref().err());
