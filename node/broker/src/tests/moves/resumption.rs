@@ -32,7 +32,12 @@ impl Move<'_> {
         attempt().or((!is_decided()).then_some(previous))
     }
 
-    async fn change_leader(&self, shard: ShardId) {
+    async fn change_leader(&self, cluster: &TestCluster, shard: ShardId) {
+        // The rate limit would also apply to a follower that the next leader finds behind.
+        let applied =
+            |node: &TestNode| node.broker.node().raft.shard(shard).unwrap().status().applied;
+        let is_level = || cluster.nodes.values().all(|it| applied(it) == applied(self.node));
+        eventually("all replicas have caught up", is_level).await;
         let replica = self.node.broker.node().raft.shard(shard).unwrap();
         let (term, until) = (replica.role().term, Instant::now() + LONG);
         while replica.role().term == term {
@@ -46,29 +51,29 @@ impl Move<'_> {
 }
 
 /// Moves a partition. Runs `change` after two commands; that leader never sends those changes.
-async fn move_in_turns(node: &TestNode, name: &str, mut change: impl AsyncFnMut()) {
-    let (moved, mut attempt) = (Move::begin(node, name).await, 0);
+async fn move_in_turns(cluster: &TestCluster, name: &str, mut change: impl AsyncFnMut()) {
+    let (moved, mut attempt) = (Move::begin(&cluster.nodes[&1], name).await, 0);
     for turn in 0.. {
         let Some(next) = moved.next_attempt(attempt).await else { break };
         assert!(turn < 20, "the leaders copy the same rows again");
         if turn == 1 {
             Box::pin(change()).await;
-            moved.change_leader(moved.target).await;
-            moved.change_leader(ShardId::CATALOG).await;
+            moved.change_leader(cluster, moved.target).await;
+            moved.change_leader(cluster, ShardId::CATALOG).await;
         }
         attempt = next;
-        moved.change_leader(moved.source).await;
+        moved.change_leader(cluster, moved.source).await;
     }
     assert_eq!(moved.outcome().await, MoveOutcome::Committed);
 }
 
 #[tokio::test]
 async fn a_topic_loses_its_head_and_grows() {
-    let cluster = cluster().await;
+    let cluster = &cluster().await;
     let node = &cluster.nodes[&1];
     let mut written = fill(node, 60).await;
     written.push(numbered(60, 8));
-    Box::pin(move_in_turns(node, "t", async || {
+    Box::pin(move_in_turns(cluster, "t", async || {
         write(node, &written[60], Acks::Quorum, None).await.unwrap();
         let head = DeleteTarget { topic: "t".to_owned(), partition: 0, before: Some(15) };
         node.session.delete_records(vec![head]).await.unwrap().remove(0).unwrap();
@@ -82,7 +87,7 @@ async fn a_topic_loses_its_head_and_grows() {
 
 #[tokio::test]
 async fn a_compacted_topic_replaces_a_key() {
-    let cluster = cluster().await;
+    let cluster = &cluster().await;
     let node = &cluster.nodes[&1];
     let (cleanup_policy, lookups) = (Some(CleanupPolicy::Compact), Some(true));
     Box::pin(node.create("t", 1, Overrides { cleanup_policy, lookups, ..Overrides::default() }))
@@ -94,7 +99,7 @@ async fn a_compacted_topic_replaces_a_key() {
     for key in 0..6 {
         put(key, &[0; 50_000]).await;
     }
-    Box::pin(move_in_turns(node, "t", async || put(3, b"new").await)).await;
+    Box::pin(move_in_turns(cluster, "t", async || put(3, b"new").await)).await;
     let (topic, keys) = ("t".to_owned(), vec![numbered(3, 2)]);
     let get = crate::lookups::Get { topic, keys, bytes_max: 1 << 20, ..Default::default() };
     assert_eq!(node.session.get_records(get).await.unwrap().remove(0).record.unwrap().value, "new");
@@ -102,14 +107,14 @@ async fn a_compacted_topic_replaces_a_key() {
 
 #[tokio::test]
 async fn a_queue_settles_copied_messages() {
-    let cluster = cluster().await;
+    let cluster = &cluster().await;
     let node = &cluster.nodes[&1];
     node.create_queue("q", &[]).await;
     for number in 0..6 {
         let body = numbered(number, 50_000);
         node.send("q", vec![NewMessage { body, ..NewMessage::default() }]).await;
     }
-    Box::pin(move_in_turns(node, "q", async || {
+    Box::pin(move_in_turns(cluster, "q", async || {
         let receipt = node.receive("q", 1, 20_000).await.remove(0).receipt;
         let settle = Settle { receipt, action: Action::Acknowledge, cause: None };
         node.session.settle("q", vec![settle]).await.unwrap().remove(0).unwrap();
@@ -122,18 +127,18 @@ async fn a_queue_settles_copied_messages() {
 
 #[tokio::test]
 async fn an_event_store_adds_rows_between_copied_ones() {
-    let cluster = cluster().await;
+    let cluster = &cluster().await;
     let node = &cluster.nodes[&1];
     node.session.create_event_store(STORE).await.unwrap();
     node.wait_live(STORE, 0).await;
     append_all(node, (0..30).map(|number| sized(&format!("s{number}"), 10_000)).collect()).await;
-    Box::pin(move_in_turns(node, STORE, async || append(node, "s17 s17x").await)).await;
+    Box::pin(move_in_turns(cluster, STORE, async || append(node, "s17 s17x").await)).await;
     assert_eq!(events(node, stream("s17")).await.len(), 2);
 }
 
 #[tokio::test]
 async fn a_new_leader_completes_the_switch_of_a_sealed_partition() {
-    let cluster = cluster().await;
+    let cluster = &cluster().await;
     let node = &cluster.nodes[&1];
     let written = fill(node, 60).await;
     let moved = Move::begin(node, "t").await;
@@ -142,7 +147,7 @@ async fn a_new_leader_completes_the_switch_of_a_sealed_partition() {
         let command = partition::Command::Move { partition: moved.partition, number: 1, step };
         Box::pin(node.broker.node().call_partitions_default(moved.source, command)).await.unwrap();
     }
-    moved.change_leader(moved.source).await;
+    moved.change_leader(cluster, moved.source).await;
     assert_eq!(moved.outcome().await, MoveOutcome::Committed);
     assert_eq!(values(node).await, written);
 }
