@@ -65,8 +65,8 @@ fn every_suite_is_a_feature() {
 
 #[test]
 fn every_scenario_runs_with_transactions_and_events() {
-    let runs = runs(Profile::Liveness, 200);
-    for scenario in (0..9).map(Scenario::for_seed) {
+    let runs = runs(Profile::Liveness, SEEDS);
+    for scenario in (0..13).map(Scenario::for_seed) {
         let has_all = |run: &SeedParams| {
             let suites = Topics::of(&run.clients).suites;
             Suite::RESTARTABLE.iter().all(|suite| suites.contains(suite))
