@@ -179,13 +179,9 @@ async fn respond(
                 continue;
             }
         };
-        let name = log.node.catalog.read(|catalog| {
-            let location = catalog.partition(id)?;
-            Some((catalog.topic(location.topic)?.name.clone(), location.index))
-        });
         // An unknown partition means that this node or the requesting node has a stale catalog. The
         // error makes the requesting node check its catalog before it retries.
-        let Some((topic, partition)) = name else {
+        let Some((topic, partition)) = topic_and_index(log, id) else {
             parts.push(SelectedPart::Failed { partition: id.0, failed: deleted_error().into() });
             continue;
         };
@@ -232,6 +228,13 @@ async fn respond(
         });
     }
     Ok(ReadOutput { response: Response::Selected(parts), payloads })
+}
+
+fn topic_and_index(log: &Log, id: PartitionId) -> Option<(String, u32)> {
+    log.node.catalog.read(|catalog| {
+        let location = catalog.partition(id)?;
+        Some((catalog.topic(location.topic)?.name.clone(), location.index))
+    })
 }
 
 impl SelectPlan {
