@@ -54,7 +54,10 @@ impl Move<'_> {
 async fn move_in_turns(cluster: &TestCluster, name: &str, mut change: impl AsyncFnMut()) {
     let (moved, mut attempt) = (Move::begin(&cluster.nodes[&1], name).await, 0);
     for turn in 0.. {
-        let Some(next) = moved.next_attempt(attempt).await else { break };
+        let Some(next) = moved.next_attempt(attempt).await else {
+            assert!(turn > 1, "the move ended before the change");
+            break;
+        };
         assert!(turn < 20, "the leaders copy the same rows again");
         if turn == 1 {
             Box::pin(change()).await;
@@ -96,13 +99,17 @@ async fn a_compacted_topic_replaces_a_key() {
         let keyed = Record { key: Some(numbered(key, 2)), ..record(value) };
         node.produce("t", 0, vec![keyed]).await.unwrap();
     };
-    for key in 0..6 {
+    for key in 0..9 {
         put(key, &[0; 50_000]).await;
     }
+    let value_bytes = async || {
+        let (topic, keys) = ("t".to_owned(), vec![numbered(3, 2)]);
+        let get = crate::lookups::Get { topic, keys, bytes_max: 1 << 20, ..Default::default() };
+        node.session.get_records(get).await.unwrap().remove(0).record.unwrap().value.len()
+    };
+    assert_eq!(value_bytes().await, 50_000);
     Box::pin(move_in_turns(cluster, "t", async || put(3, b"new").await)).await;
-    let (topic, keys) = ("t".to_owned(), vec![numbered(3, 2)]);
-    let get = crate::lookups::Get { topic, keys, bytes_max: 1 << 20, ..Default::default() };
-    assert_eq!(node.session.get_records(get).await.unwrap().remove(0).record.unwrap().value, "new");
+    assert_eq!(value_bytes().await, 3);
 }
 
 #[tokio::test]
