@@ -11,12 +11,15 @@ use super::CopySource;
 
 /// How often a limited stream checks that the other replicas commit without its follower.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The start of a stream is not limited, because any election can leave a follower slightly behind.
+const EXEMPT_BYTES: usize = 1 << 20;
 
 /// The rate limit of one replication stream.
 #[derive(Default)]
 pub(super) struct CatchUp {
     /// The index from which entries are not limited; `None` before the first request.
     end: Option<u64>,
+    sent_bytes: usize,
     /// When the next request is due, and the rate from which that follows.
     pause: Option<(Instant, u64)>,
     /// The time of the next check, and the index that a quorum must have by then.
@@ -26,7 +29,9 @@ pub(super) struct CatchUp {
 impl CatchUp {
     /// Records a request of `bytes` that ends at the index `last`.
     pub(super) fn on_sent(&mut self, source: &CopySource, bytes: usize, last: u64, commit: u64) {
-        let is_limited = last < *self.end.get_or_insert(commit) && bytes > 0;
+        self.sent_bytes = self.sent_bytes.saturating_add(bytes);
+        let is_limited =
+            last < *self.end.get_or_insert(commit) && bytes > 0 && self.sent_bytes > EXEMPT_BYTES;
         let reserved = is_limited.then(|| source.reserve(bytes as u64)).flatten();
         self.pause = reserved.map(|period| (period.end, source.rate()));
         self.check.get_or_insert_with(|| (Instant::now(), commit));
