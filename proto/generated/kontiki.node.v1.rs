@@ -405,11 +405,11 @@ pub struct ProposeRequest {
     pub payloads: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(uint32, tag = "5")]
     pub timeout_ms: u32,
-    /// 0: respond once the command is applied. 1: respond once it is in the leader's log.
+    /// Ignored: a response follows `apply`. Older nodes send 1 if they need no reply.
     #[prost(uint32, tag = "6")]
     pub ack: u32,
     /// Once a node has refused a proposal of a stream because it cannot lead the shard, it refuses the
-    /// shard's later ones of the same round. They would overtake the retry. 0: no order is needed.
+    /// shard's later ones of the same round. They would overtake the retry. 0: `apply` checks it.
     #[prost(uint64, tag = "9")]
     pub round: u64,
     /// A hint that the command may make a queue's messages deliverable. The leader can then lease them

@@ -102,6 +102,11 @@ impl Load {
         }
     }
 
+    /// Returns how long clients' entries have recently waited for any link.
+    pub(crate) fn send_delay(&self) -> Duration {
+        self.lock().sending.get()
+    }
+
     /// While a link is congested, delays `bytes` of a copy until clients have had their share.
     pub(crate) async fn yield_to_clients(&self, bytes: u64) {
         let (started, share) = (Instant::now(), self.lock().delayed_bytes + bytes * CLIENT_WEIGHT);

@@ -13,7 +13,7 @@ use kontiki_storage::engine::Engine;
 use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::PayloadRef;
-use kontiki_storage::{Accounting, Family, View, WriteBatch};
+use kontiki_storage::{Accounting, Family, View, WriteBatch, blocking};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 
@@ -39,7 +39,7 @@ const BATCH_ENTRIES: usize = 512;
 const BATCH_BYTES: usize = 8 << 20;
 
 /// A lock that is held while a shard's rows are written. It keeps compaction from moving a payload
-/// that is being deleted.
+/// that is being deleted. Its holder may wait for the disk, so take it with [`blocking::lock`].
 pub type ApplyLock = Arc<Mutex<()>>;
 
 /// The node resources that a state machine uses.
@@ -110,12 +110,13 @@ impl StateMachine {
     /// panics and all later ones get no reply.
     fn apply_batch(&mut self, items: Vec<ApplyItem>) -> io::Result<()> {
         let lock = self.context.lock.clone();
-        let guard = lock.lock().expect("no code panics while it holds the apply lock");
+        let guard = blocking::lock(&lock).expect("no code panics while it holds the apply lock");
         if self.context.progress.is_incomplete() {
             // These entries were committed before the range copy began, and its result has them.
             return Ok(());
         }
         let Unwritten { mut rows, replies, panic } = self.apply_until_panic(&items)?;
+        self.machine.flush(&mut rows);
         let applied = codec::encode_applied(&self.applied);
         rows.put(Family::State, key::applied(self.space), applied);
         let written = self.context.accounting.write(self.context.engine.as_ref(), self.space, rows);
@@ -237,7 +238,7 @@ impl StateMachine {
 impl Drop for StateMachine {
     fn drop(&mut self) {
         // A range copy checks the flag under this lock, so it writes nothing afterwards either.
-        let _guard = self.context.lock.lock();
+        let _guard = blocking::lock(&self.context.lock);
         self.context.progress.machine_closed.send_replace(true);
     }
 }

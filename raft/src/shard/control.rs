@@ -9,15 +9,19 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::impls::EmptyNode;
 use openraft::raft::AppendEntriesResponse;
-use openraft::{ChangeMembers, Precondition};
+use openraft::{AsyncRuntime as _, ChangeMembers, Precondition};
+use tokio::time::{Instant, timeout_at};
 
 use super::Shard;
 use crate::error::ControlError;
 use crate::reversion;
+use crate::supervisor::Runtime;
 use crate::types::{AppendRequest, AppendResult, Types, Vote, VoteRequest, VoteResponse};
 
 /// Time after which a heartbeat is acknowledged although earlier entries are not synced yet.
 const HEARTBEAT_SYNC_WAIT: Duration = Duration::from_millis(10);
+/// A transfer on a full link is given up if its target lacks entries for this long.
+const TRANSFER_DRAIN_MAX: Duration = Duration::from_secs(10);
 
 impl Shard {
     /// Starts an election. The other replicas grant their votes only after the leader lease has
@@ -186,8 +190,32 @@ impl Shard {
             let text = format!("replica {to} is not a voter of shard {}", status.shard);
             return Err(ControlError::Rejected(text));
         }
+        if self.0.links.load.send_delay() > self.0.submitter.lease() {
+            Runtime::spawn(Box::pin(self.clone().drain_and_transfer(to)));
+            return Ok(());
+        }
         let triggered = self.0.raft.trigger().transfer_leader(to.0).await;
         triggered.map_err(|_| ControlError::Stopped)
+    }
+
+    /// Pauses proposals until `to` has the whole log, and only then transfers the leadership. A
+    /// transfer ends the heartbeats, so on a full link the shard would have no leader meanwhile.
+    async fn drain_and_transfer(self, to: ReplicaId) {
+        let (term, until) = (self.role().term, Instant::now() + TRANSFER_DRAIN_MAX);
+        let Some(hold) = self.0.submitter.hold(until).await else { return };
+        let mut metrics = self.0.raft.metrics();
+        while self.role().term == term && Instant::now() < until {
+            let status = self.status();
+            if status.matched.contains(&(to, status.last)) {
+                // This fails only if the replica has stopped, which another task reports.
+                let _ = self.0.raft.trigger().transfer_leader(to.0).await;
+                break;
+            }
+            if !matches!(timeout_at(until, metrics.changed()).await, Ok(Ok(()))) {
+                break;
+            }
+        }
+        self.0.submitter.end_hold(hold);
     }
 }
 

@@ -42,6 +42,21 @@ async fn an_entry_that_takes_longer_than_every_timeout_is_sent_once_without_an_e
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_transfer_on_a_full_link_takes_one_election_and_no_time_without_a_lease() {
+    let nodes = cluster(3).await;
+    let term = nodes[0].shard.role().term;
+    nodes[0].set_rates(UNLIMITED, 1_000_000);
+    let payload = Bytes::from(vec![7; 1_000_000]);
+    (0..20).for_each(|_| drop(nodes[0].shard.submit("x".into(), vec![payload.clone()])));
+    sleep(SECOND * 2).await;
+    nodes[0].shard.transfer_leader(nodes[2].shard.replica()).await.unwrap();
+    sleep(SECOND * 2).await;
+    assert!(nodes[0].shard.lease_holds());
+    assert!(failover_ms(&nodes).await < 4_000);
+    assert_eq!((nodes[2].shard.role().leads, nodes[2].shard.role().term), (true, term + 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_late_leader_loses_its_lease_but_not_its_term() {
     for count in [3, 5] {
         let nodes = cluster(count).await;

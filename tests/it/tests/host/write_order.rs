@@ -75,7 +75,7 @@ pub async fn a_slow_leader_hands_over_without_reordering_writes(disk: &SlowDisk)
         }
     });
     let writes =
-        [1, 2, 3].map(|node| tokio::spawn(write(cluster.api(node), v1::Routing::default(), 400)));
+        [1, 2, 3].map(|node| tokio::spawn(write(cluster.api(node), v1::Routing::default(), 900)));
     sleep(Duration::from_secs(2)).await;
     cluster.transfer_leadership(shard, 2).await;
     for results in writes {
