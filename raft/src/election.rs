@@ -74,8 +74,8 @@ impl Election {
         }
     }
 
-    /// Returns the leader that the pre-vote `request` would depose, if this replica is still patient
-    /// with it.
+    /// Returns the leader that the pre-vote `request` would depose, if this replica is still
+    /// patient with it.
     pub(crate) fn late_leader(
         &self,
         request: &VoteRequest,

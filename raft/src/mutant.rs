@@ -55,7 +55,7 @@ pub enum Mutant {
     /// A leader without a quorum never pauses its heartbeats, so the followers that it reaches
     /// never vote for another candidate.
     NoQuorumProbe,
-    /// Entries share the connection of heartbeats, and followers have no patience with a late leader.
+    /// Entries share the connection of heartbeats, and followers have no patience.
     HeartbeatsBehindEntries,
     /// A leader keeps sending heartbeats although its data connections deliver nothing.
     LeadWithoutReplication,

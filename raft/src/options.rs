@@ -174,15 +174,21 @@ pub struct InvalidOption {
     pub reason: &'static str,
 }
 
+fn rule(
+    is_valid: bool,
+    field: &'static str,
+    value: u64,
+    reason: &'static str,
+) -> Result<(), InvalidOption> {
+    if is_valid { Ok(()) } else { Err(InvalidOption { field, value, reason }) }
+}
+
 impl Options {
     /// Checks every setting.
     ///
     /// # Errors
     /// The first invalid setting, with the rule that it violates.
     pub fn validate(&self) -> Result<(), InvalidOption> {
-        let rule = |ok: bool, field, value, reason| {
-            if ok { Ok(()) } else { Err(InvalidOption { field, value, reason }) }
-        };
         rule(
             self.round_trip_ms_max <= 800,
             "round_trip_ms_max",
@@ -227,6 +233,10 @@ impl Options {
             self.sync_stall_ms,
             "must be at least 1,000",
         )?;
+        self.validate_sizes()
+    }
+
+    fn validate_sizes(&self) -> Result<(), InvalidOption> {
         let counts = [
             ("entry_bytes_max", self.entry_bytes_max, 4096),
             ("entry_commands_max", self.entry_commands_max, 1),

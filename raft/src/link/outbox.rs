@@ -29,7 +29,7 @@ const UNSPLIT_BYTES_MAX: usize = 4 << 20;
 /// Shorter waits for the link are not worth recording.
 const RECORDED_WAIT_MIN: Duration = Duration::from_millis(2);
 
-/// Who waits for a frame.
+/// The class of a frame, which determines its share of a full link.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
     Client,
@@ -53,7 +53,7 @@ struct ShardQueue {
 
 struct State {
     shards: BTreeMap<u32, ShardQueue>,
-    /// The virtual time of the last frame. An idle shard continues from here, so it saves no credit.
+    /// The virtual time of the last frame. An idle shard continues from it, and saves no credit.
     virtual_time: u64,
     window: Window,
     /// Whether the peer reassembles fragments.

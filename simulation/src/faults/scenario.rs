@@ -375,13 +375,10 @@ fn inject(
             }
             Vec::new()
         }
-        Scenario::LeaderStall => {
-            cluster.nodes[&leader].set_stalled(true);
-            vec![leader]
-        }
-        Scenario::FollowerStall => {
-            cluster.nodes[&follower].set_stalled(true);
-            vec![follower]
+        Scenario::LeaderStall | Scenario::FollowerStall => {
+            let node = if matches!(scenario, Scenario::LeaderStall) { leader } else { follower };
+            cluster.nodes[&node].set_stalled(true);
+            vec![node]
         }
         Scenario::LongStall => {
             cluster.nodes[&follower].set_stalled(true);

@@ -116,8 +116,7 @@ impl Store {
         let mut inventory = Inventory::open(dir, exists, key)?;
         recovery::prepare(dir, key, &mut mark, &mut inventory)?;
         check_space_for_open(dir, &reserve, &options)?;
-        let cache = tuning::cache(&options);
-        let db_options = tuning::database(&options, key);
+        let (cache, db_options) = (tuning::cache(&options), tuning::database(&options, key));
         let parity = ParityFiles::new(dir);
         parity.with_repair(|| continuity::enforce(dir, key, &db_options))?;
         let is_low = low_space::is_low(&options, reserve.free()?, false);

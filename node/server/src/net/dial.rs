@@ -132,7 +132,7 @@ const DATA_KEEPALIVE_FACTOR: u64 = 5;
 impl Dialer for PeerDialer {
     fn dial_dedicated(&self, address: &str) -> Channel {
         let DialOptions { keepalive_ms, keepalive_timeout_ms: timeout_ms, .. } = self.options;
-        // TCP acknowledgments do not wait behind data, so they reveal a partition sooner than pings.
+        // TCP acknowledgments do not wait behind data, so they reveal a partition before pings.
         let ack_timeout_ms = keepalive_ms.saturating_add(timeout_ms).min(i32::MAX as u64);
         let ping_timeout_ms = timeout_ms.saturating_mul(DATA_KEEPALIVE_FACTOR);
         self.connect(address, ping_timeout_ms, Some(Duration::from_millis(ack_timeout_ms)))

@@ -66,9 +66,7 @@ pub(super) fn apply(
             let space = partitions.space();
             (space, progress(&MergedView::new(view, batch), space)?)
         }
-        ShardMachine::Restoring(restoring, _) => {
-            (restoring.space, Some(restoring.progress.clone()))
-        }
+        ShardMachine::Restoring(shard, _) => (shard.space, Some(shard.progress.clone())),
     };
     let (step, mut progress) = match Progress::step(current.as_ref(), command) {
         Ok(next) => next,
@@ -107,10 +105,7 @@ pub(super) fn apply(
                 era::enter(view, batch, space, new, stamp.time_ms)?;
             }
             transaction::restore::finish(view, batch, space)?;
-            let partitions = Partitions::load_with(view, batch, space)?;
-            let queues = Queues::load(&MergedView::new(view, batch), space)?;
-            let senders = machine.senders().map(std::mem::take).unwrap_or_default();
-            *machine = ShardMachine::Partitions(partitions, queues, senders);
+            load_restored(machine, view, batch, space)?;
             effects.push(Effect::Restored);
         }
         (Step::AlreadyApplied | Step::StorePart | Step::Complete, _) => {
@@ -124,6 +119,20 @@ pub(super) fn apply(
         *machine = ShardMachine::Restoring(ShardRestore { space, progress }, senders);
     }
     Ok(Ok(done))
+}
+
+/// Replaces a restoring machine with one for the restored rows. It keeps its senders.
+fn load_restored(
+    machine: &mut ShardMachine,
+    view: &dyn View,
+    batch: &WriteBatch,
+    space: Space,
+) -> Result<(), Error> {
+    let partitions = Partitions::load_with(view, batch, space)?;
+    let queues = Queues::load(&MergedView::new(view, batch), space)?;
+    let senders = machine.senders().map(std::mem::take).unwrap_or_default();
+    *machine = ShardMachine::Partitions(partitions, queues, senders);
+    Ok(())
 }
 
 fn check_unused(shard: &Partitions) -> Result<(), Rejection> {
