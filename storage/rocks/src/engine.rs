@@ -350,7 +350,9 @@ impl Store {
                     // reading them would delay other writes.
                     let keys = match family {
                         Family::Log => None,
-                        Family::State => small.keys(self, &batch.ops()[..number], range),
+                        Family::State => {
+                            small.keys(&self.db, handle, &self.cold, &batch.ops()[..number], range)
+                        }
                     };
                     if let Some(keys) = keys {
                         deleted.add(*family, keys.len() as u64 * reclaim::ROW_BYTES);

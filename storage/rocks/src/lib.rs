@@ -32,6 +32,7 @@
 
 pub mod mark;
 
+mod cached;
 mod clock;
 mod continuity;
 mod corruption_flag;

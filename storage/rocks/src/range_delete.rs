@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kontiki_storage::Family;
 use kontiki_storage::batch::Op;
+use kontiki_storage::cold::ColdReads;
 use kontiki_storage::engine::KeyRange;
-use rocksdb::ReadOptions;
+use rocksdb::{ColumnFamily, DB, ReadOptions};
 
-use crate::engine::Store;
-use crate::view::cache_first;
+use crate::cached::cache_first;
 
 /// A range that exceeds one of these limits is deleted with a range tombstone instead of key by
 /// key.
@@ -34,28 +34,36 @@ impl SmallRanges {
     /// Returns the keys in a non-empty `range`, including those put by the batch's `earlier`
     /// operations. Returns `None` if there are too many or the read fails: corrupt rows must remain
     /// deletable.
-    pub fn keys(&mut self, store: &Store, earlier: &[Op], range: &KeyRange) -> Option<Vec<Bytes>> {
+    pub fn keys(
+        &mut self,
+        db: &DB,
+        state: &ColumnFamily,
+        cold: &ColdReads,
+        earlier: &[Op],
+        range: &KeyRange,
+    ) -> Option<Vec<Bytes>> {
         for op in &earlier[self.collected..] {
             if let Op::Put { family: Family::State, key, .. } = op {
                 self.puts.insert(key.clone());
             }
         }
         self.collected = earlier.len();
-        let read = |read| stored_keys(store, range, read);
-        let mut keys = cache_first(store, ReadOptions::default, read).ok()??;
+        let read = |read| stored_keys(db, state, range, read);
+        let mut keys = cache_first(cold, ReadOptions::default, read).ok()??;
         keys.extend(self.puts.range(range.start.clone()..range.end.clone()).cloned());
         Some(keys)
     }
 }
 
 fn stored_keys(
-    store: &Store,
+    db: &DB,
+    family: &ColumnFamily,
     range: &KeyRange,
     mut read: ReadOptions,
 ) -> Result<Option<Vec<Bytes>>, rocksdb::Error> {
     read.set_iterate_upper_bound(range.end.as_ref());
     read.set_max_skippable_internal_keys(TOMBSTONES_MAX);
-    let mut rows = store.db.raw_iterator_cf_opt(store.handle(Family::State), read);
+    let mut rows = db.raw_iterator_cf_opt(family, read);
     rows.seek(&range.start);
     let (mut keys, mut bytes) = (Vec::new(), 0);
     while let Some((key, value)) = rows.item() {

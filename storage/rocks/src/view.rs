@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View};
-use rocksdb::{DB, ErrorKind, ReadOptions, ReadTier, SnapshotWithThreadMode};
+use rocksdb::{DB, ReadOptions, SnapshotWithThreadMode};
 
+use crate::cached::cache_first;
 use crate::engine::Store;
 use crate::error::convert;
 
@@ -53,21 +54,6 @@ fn options_at(snapshot: &DbSnapshot<'_>) -> ReadOptions {
     read
 }
 
-/// Runs `read` on the write buffers and the block cache. If it needs a file, runs it again after
-/// the thread has left the runtime.
-pub fn cache_first<T>(
-    store: &Store,
-    options: impl Fn() -> ReadOptions,
-    read: impl Fn(ReadOptions) -> Result<T, rocksdb::Error>,
-) -> Result<T, rocksdb::Error> {
-    let mut cached = options();
-    cached.set_read_tier(ReadTier::BlockCache);
-    match read(cached) {
-        Err(error) if error.kind() == ErrorKind::Incomplete => store.cold.run(|| read(options())),
-        found => found,
-    }
-}
-
 pub fn get(
     store: &Store,
     family: Family,
@@ -76,7 +62,7 @@ pub fn get(
 ) -> Result<Option<Bytes>, Error> {
     let handle = store.handle(family);
     let read = |read| store.db.get_pinned_cf_opt(handle, key, &read);
-    let found = store.parity.with_repair(|| cache_first(store, &options, read));
+    let found = store.parity.with_repair(|| cache_first(&store.cold, &options, read));
     let value = found.map_err(|e| store.request_salvage(read_error("read", family, &e)))?;
     Ok(value.map(|v| Bytes::copy_from_slice(&v)))
 }
@@ -90,7 +76,7 @@ pub fn scan(
     options: impl Fn() -> ReadOptions,
 ) -> Result<Vec<Row>, Error> {
     let read = |read| scan_once(store, family, range, order, limit, read);
-    let rows = store.parity.with_repair(|| cache_first(store, &options, read));
+    let rows = store.parity.with_repair(|| cache_first(&store.cold, &options, read));
     rows.map_err(|e| store.request_salvage(read_error("scan", family, &e)))
 }
 
