@@ -1,21 +1,29 @@
 //! Group commit for the Raft logs of all shards: the only place where a node waits for its disk.
 //!
-//! One loop takes all queued writes and syncs the payload files that they refer to. It then writes
-//! their rows as one batch, in order, syncs the key-value store, and notifies the callers. Writes
-//! that arrive meanwhile form the next group.
+//! One loop takes all queued writes, and [journals](journal) their payloads or syncs the payload
+//! files. It then writes their rows as one batch, in order, syncs the key-value store, and notifies
+//! the callers. Writes that arrive meanwhile form the next group.
 //!
 //! In production, [`Committer::run`] is polled on a dedicated thread, where a sync may block, and
 //! the callers are notified from another thread. The simulation spawns it as a task.
+
+mod bulk;
+mod journal;
 
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use kontiki_storage::engine::Engine;
+use kontiki_storage::journaled::AppendedPayload;
 use kontiki_storage::payload::Payloads;
 use kontiki_storage::{Error, WriteBatch};
 use openraft::storage::IOFlushed;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
+use self::bulk::BulkDetector;
+pub(crate) use self::journal::INLINE_BYTES_DEFAULT;
+use self::journal::PayloadJournal;
 use crate::error::FatalError;
 use crate::host::FatalHook;
 use crate::log::ShardLog;
@@ -25,23 +33,28 @@ use crate::syncs::SyncMonitor;
 use crate::types::Types;
 
 /// The action to take once a Raft log write has finished.
+#[derive(Default)]
 pub(crate) enum Completion {
     /// Reports to openraft that a shard's entries are flushed up to `index`.
     Appended { log: Arc<ShardLog>, index: u64, flushed: IOFlushed<Types> },
     /// Sends the result of the write to the caller that waits for it.
     Waiter(oneshot::Sender<Result<(), Arc<Error>>>),
     /// Nobody is notified when the write has finished.
+    #[default]
     Ignore,
     /// Stops the Raft log writer.
     Stop,
 }
 
 /// One operation on the log store.
+#[derive(Default)]
 pub(crate) struct CommitOp {
     pub(crate) rows: WriteBatch,
     /// Size of this write in bytes. It counts toward the limit on how much is synced at once.
     pub(crate) bytes: usize,
-    /// Whether the log entries have payloads in separate files, which must be synced first.
+    /// The payloads in segments that the log entries refer to.
+    pub(crate) appended: Vec<AppendedPayload>,
+    /// Whether the segments must be synced first, because of other payloads.
     pub(crate) payloads: bool,
     /// Whether the operation must be synced before it completes.
     pub(crate) sync: bool,
@@ -50,51 +63,39 @@ pub(crate) struct CommitOp {
 
 /// The sending side of the queue of pending Raft log writes.
 #[derive(Clone)]
-pub(crate) struct CommitQueue(mpsc::Sender<CommitOp>);
+pub(crate) struct CommitQueue {
+    sender: mpsc::Sender<CommitOp>,
+    pub(crate) journal: Arc<PayloadJournal>,
+}
 
 impl CommitQueue {
     pub(crate) async fn push(&self, op: CommitOp) -> std::io::Result<()> {
-        self.0.send(op).await.map_err(|_| stopped())
+        self.sender.send(op).await.map_err(|_| stopped())
     }
 
     /// Writes `rows`, and waits until they and all earlier writes are synced to disk.
     pub(crate) async fn write(&self, rows: WriteBatch, payloads: bool) -> Result<(), Arc<Error>> {
         let (sender, receiver) = oneshot::channel();
-        let op = CommitOp {
-            rows,
-            bytes: 0,
-            payloads,
-            sync: true,
-            completion: Completion::Waiter(sender),
-        };
-        if self.0.send(op).await.is_err() {
+        let completion = Completion::Waiter(sender);
+        let op = CommitOp { rows, payloads, sync: true, completion, ..CommitOp::default() };
+        if self.sender.send(op).await.is_err() {
             return Err(Arc::new(Error::stopped()));
         }
         receiver.await.unwrap_or_else(|_| Err(Arc::new(Error::stopped())))
     }
-}
 
-impl CommitQueue {
     /// Requests a disk sync with nothing to write, to measure the disk's latency.
     pub(crate) fn probe(&self) {
-        let rows = WriteBatch::new();
         // If the write queue is full, skip this extra sync: the queued writes cause one anyway.
-        let _ = self.0.try_send(CommitOp {
-            rows,
-            bytes: 0,
-            payloads: true,
-            sync: true,
-            completion: Completion::Ignore,
-        });
+        let _ =
+            self.sender.try_send(CommitOp { payloads: true, sync: true, ..CommitOp::default() });
     }
 
     /// Stops the Raft log writer once all previously queued operations are written.
     pub(crate) async fn stop(&self) {
-        let rows = WriteBatch::new();
-        let op =
-            CommitOp { rows, bytes: 0, payloads: false, sync: false, completion: Completion::Stop };
+        let op = CommitOp { completion: Completion::Stop, ..CommitOp::default() };
         // The send fails only if the Raft log writer has already stopped.
-        let _ = self.0.send(op).await;
+        let _ = self.sender.send(op).await;
     }
 }
 
@@ -134,6 +135,8 @@ pub struct Committer {
     receiver: mpsc::Receiver<CommitOp>,
     engine: Arc<dyn Engine>,
     payloads: Arc<dyn Payloads>,
+    journal: Arc<PayloadJournal>,
+    bulk: BulkDetector,
     group_bytes_max: usize,
     fatal: FatalHook,
     metrics: Metrics,
@@ -152,10 +155,21 @@ impl Committer {
         let (sender, receiver) = mpsc::channel(options.committer_queue_max);
         let group_bytes_max = options.commit_bytes_max;
         let syncs = Arc::new(SyncMonitor::new(options));
-        let deferred = None;
-        let committer =
-            Self { receiver, engine, payloads, group_bytes_max, fatal, metrics, syncs, deferred };
-        (committer, CommitQueue(sender))
+        let journal = Arc::new(PayloadJournal::open(engine.clone(), payloads.clone()));
+        let queue = CommitQueue { sender, journal: journal.clone() };
+        let committer = Self {
+            receiver,
+            engine,
+            payloads,
+            journal,
+            bulk: BulkDetector::default(),
+            group_bytes_max,
+            fatal,
+            metrics,
+            syncs,
+            deferred: None,
+        };
+        (committer, queue)
     }
 
     /// Lets another thread notify the callers of finished writes, through the returned queue.
@@ -194,7 +208,7 @@ impl Committer {
             if let Err(error) = self.commit(group).await {
                 // Report a fatal error without completing the failed writes, so that none of them
                 // is acknowledged.
-                (self.fatal)(FatalError::Storage(error));
+                (self.fatal)(FatalError::Storage(Arc::new(error)));
                 return;
             }
             if last {
@@ -215,21 +229,32 @@ impl Committer {
         group
     }
 
-    async fn commit(&self, mut group: CommitGroup) -> Result<(), Arc<Error>> {
-        let started = tokio::time::Instant::now();
+    async fn commit(&mut self, mut group: CommitGroup) -> Result<(), Error> {
+        let started = Instant::now();
         self.syncs.start_commit(started);
         if mutant::is(Mutant::AckBeforeSync) {
-            self.engine.write(std::mem::take(&mut group.rows)).map_err(Arc::new)?;
+            self.engine.write(std::mem::take(&mut group.rows))?;
             self.complete(std::mem::take(&mut group.completions));
         }
+        let payload_bytes = group.appended.iter().map(|it| it.bytes.len()).sum();
+        let mut written = group.rows.bytes();
         if group.payloads {
-            self.payloads.sync().await.map_err(Arc::new)?;
+            self.journal.sync_segments().await?;
+        } else if !group.appended.is_empty() {
+            if !self.bulk.is_bulk(payload_bytes, started) && self.journal.write(group.appended)? {
+                written += payload_bytes;
+            } else {
+                // Deleting copies after each such commit would fill the engine with tombstones.
+                self.payloads.sync().await?;
+            }
         }
         if !group.rows.is_empty() {
-            self.engine.write(group.rows).map_err(Arc::new)?;
+            self.engine.write(group.rows)?;
         }
         if group.sync {
-            self.engine.sync().await.map_err(Arc::new)?;
+            let before = Instant::now();
+            self.engine.sync().await?;
+            self.bulk.record_sync(written, before.elapsed());
         }
         let elapsed = started.elapsed();
         self.syncs.finish_commit(elapsed, group.sync);
@@ -257,6 +282,7 @@ fn complete(all: Vec<Completion>) {
 struct CommitGroup {
     rows: WriteBatch,
     bytes: usize,
+    appended: Vec<AppendedPayload>,
     payloads: bool,
     sync: bool,
     stop: bool,
@@ -267,9 +293,13 @@ impl CommitGroup {
     fn add(&mut self, op: CommitOp) {
         self.rows.append(op.rows);
         self.bytes += op.bytes;
+        self.appended.extend(op.appended);
         self.payloads |= op.payloads;
         self.sync |= op.sync;
         self.stop |= matches!(op.completion, Completion::Stop);
         self.completions.push(op.completion);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -222,9 +222,13 @@ impl Passes {
         let is_urgent = self.schedule.is_urgent(now_ms, options.erasure_deadline_ms, self.is_retry);
         self.is_urgent = is_urgent;
         let Some(pass) = &mut self.running else { return Ok(()) };
-        pass.is_purged = pass.is_purged || is_purged(node, &pass.positions);
         if !pass.is_purged {
-            return Ok(());
+            if !is_purged(node, &pass.positions) {
+                return Ok(());
+            }
+            // A journaled copy would stay in the rows, and a restart would write it back.
+            node.commits().journal.checkpoint().await?;
+            pass.is_purged = true;
         }
         let engine = &node.0.staging.engine;
         let outcome = match &mut pass.segments {

@@ -16,6 +16,8 @@ pub use self::armed::{arm, is};
 pub enum Mutant {
     /// Log entries and votes are acknowledged before they are synced to disk.
     AckBeforeSync,
+    /// Journaled payloads are deleted although their segments are not synced.
+    CheckpointWithoutSync,
     /// A snapshot omits the sequence numbers of idempotent producers.
     ForgetProducersInSnapshot,
     /// A leader serves reads after its lease has expired.

@@ -43,7 +43,7 @@ pub struct Options {
     /// but not from a crashed process. At most 10,000. 0: only the election timeout applies.
     pub leader_patience_ms: u64,
     /// Payloads smaller than this are stored inline in the log and state rows; larger ones are
-    /// stored once, in segment files.
+    /// stored in segment files. Below feature level 10, the default counts as 4096.
     pub inline_bytes_max: usize,
     /// Maximum bytes of commands batched into one log entry. A larger command gets its own entry.
     pub entry_bytes_max: usize,
@@ -130,7 +130,7 @@ impl Default for Options {
             election_timeout_ms_min: 300,
             election_timeout_ms_max: 340,
             leader_patience_ms: 2_000,
-            inline_bytes_max: 4 << 10,
+            inline_bytes_max: crate::committer::INLINE_BYTES_DEFAULT,
             entry_bytes_max: 1 << 20,
             entry_commands_max: 4096,
             entries_in_flight_max: 4,

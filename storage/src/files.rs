@@ -40,6 +40,7 @@ use self::table::SegmentTable;
 use self::writer::Writer;
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
+use crate::journaled::AppendedPayload;
 use crate::payload::{
     PayloadLocation, PayloadStats, Payloads, PinBarrier, SegmentInfo, SegmentPin,
 };
@@ -73,9 +74,24 @@ impl Files {
     /// I/O fails, the directory is already open, or the options are invalid. A corrupt segment does
     /// not fail the open, only reads from it.
     pub fn open(directory: &Path, options: Options, key: Option<Key>) -> Result<Self, Error> {
+        Self::restore(directory, options, key, &[])
+    }
+
+    /// Like [`open`](Self::open), but first makes the [journaled](crate::journaled::read) payloads
+    /// durable in their segments.
+    ///
+    /// # Errors
+    /// As for `open`, or the disk has no space for those payloads. The call can be repeated.
+    pub fn restore(
+        directory: &Path,
+        options: Options,
+        key: Option<Key>,
+        journaled: &[AppendedPayload],
+    ) -> Result<Self, Error> {
         let invalid = |e| std::io::Error::new(std::io::ErrorKind::InvalidInput, e);
         options.validate().map_err(|e| Error::io("validating options", invalid(e)))?;
         let directory = Directory::open(directory, options.free_bytes_min, key)?;
+        recovery::restore(&directory, journaled)?;
         let ids = directory.list()?;
         let last = ids.last().copied().unwrap_or_default();
         let mut found = Vec::with_capacity(ids.len());

@@ -9,6 +9,9 @@
 //!   2  purged      the last log id that was purged
 //!   3  entry       [index u64]
 //!   4  reverted    id of a replica that lost entries which it had acknowledged
+//!   shard u32::MAX: node-local rows
+//!   5  journaled   [position u64][segment u64][offset u32][crc u32][shard u32] a payload whose
+//!                  segment may not be synced yet
 //! family State   [shard u32][generation u32][kind u8]...       a Space is shard and generation
 //!   generation 0, one row per shard
 //!   0  generation  the current generation
@@ -93,7 +96,10 @@ pub use self::local::{
     replicas, scrub, segment_erased, segment_live, segment_live_of, segment_live_totals,
     segments_live,
 };
-pub use self::log::{raft_entries, raft_entry, raft_purged, raft_reverted, raft_rows, raft_vote};
+pub use self::log::{
+    journaled_payload, journaled_payload_of, journaled_payloads, raft_entries, raft_entry,
+    raft_purged, raft_reverted, raft_rows, raft_vote,
+};
 pub use self::moved::{is_row_of, partition_ranges};
 pub use self::partition::{
     aborted, aborted_from, aborted_offset, all_positions, all_producers, batch, batch_offset,

@@ -17,6 +17,7 @@ pub mod erasure;
 pub mod error;
 pub mod files;
 pub mod id;
+pub mod journaled;
 pub mod key;
 pub mod memory;
 pub mod payload;

@@ -161,6 +161,7 @@ impl DataDirectory {
         let segments = SegmentReader::open(&path.join(SEGMENTS_DIR), key.clone())?;
         let Overlay { engine, damage } =
             Overlay::open(&path.join(ROWS_DIR), overlay, key.as_ref())?;
+        let segments = segments.with_journaled(kontiki_storage::journaled::read(engine.as_ref())?);
         let is_damaged = damage.is_some();
         notes.extend(damage.map(|error| format!("{path:?} may lack its newest writes: {error}")));
         let identity = Identity::read(engine.as_ref())

@@ -201,6 +201,8 @@ impl FeatureLevel {
     pub const RESUMABLE_MOVES: Self = Self(10);
     /// The feature level from which the catalog stores since when a replica has been unhealthy.
     pub const STORED_OUTAGES: Self = Self(10);
+    /// The feature level from which a payload may be durable only as a copy in the rows.
+    pub const JOURNALED_PAYLOADS: Self = Self(10);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(10);
 }

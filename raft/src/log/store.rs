@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_storage::journaled::AppendedPayload;
 use kontiki_storage::payload::Payloads as _;
 use kontiki_storage::{Family, WriteBatch, key};
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -20,9 +21,10 @@ use crate::types::{Entry, EntryPayload, LogId, Types, Vote};
 pub(crate) struct LogStore(pub(crate) Arc<ShardLog>);
 
 impl LogStore {
-    /// Writes payloads that are too large for a log row to segments. Returns whether it wrote any.
-    fn store_payloads(&self, entries: &mut [Entry]) -> io::Result<bool> {
-        let inline_max = self.0.context.inline_bytes_max;
+    /// Writes payloads that are too large for a log row to segments, and returns them.
+    fn store_payloads(&self, entries: &mut [Entry]) -> io::Result<Vec<AppendedPayload>> {
+        let (context, shard) = (&self.0.context, self.0.shard);
+        let inline_max = context.queue.journal.inline_bytes_max(context.inline_bytes_max);
         let mut large: Vec<Bytes> = Vec::new();
         for_each_payload(entries, |payload| {
             if let (None, Some(bytes)) = (&payload.location, &payload.bytes)
@@ -32,32 +34,33 @@ impl LogStore {
             }
         });
         if large.is_empty() {
-            return Ok(false);
+            return Ok(Vec::new());
         }
-        let locations = match self.0.context.payloads.append(self.0.shard, &large) {
+        let locations = match context.payloads.append(shard, &large) {
             Ok(locations) => locations,
             // The disk is full, but these entries are already accepted. Store their payloads in the
             // key-value store instead, which has reserved disk space.
-            Err(error) if error.is_full() => return Ok(false),
+            Err(error) if error.is_full() => return Ok(Vec::new()),
             Err(error) => return Err(crate::error::io(error)),
         };
         assert_eq!(locations.len(), large.len(), "every payload has a location");
-        let mut locations = locations.into_iter();
+        let mut unassigned = locations.iter().copied();
         for_each_payload(entries, |payload| {
             if payload.location.is_none()
                 && payload.bytes.as_ref().is_some_and(|bytes| bytes.len() >= inline_max)
             {
-                payload.location = locations.next();
+                payload.location = unassigned.next();
             }
         });
-        Ok(true)
+        let appended = |(location, bytes)| AppendedPayload { location, shard, bytes };
+        Ok(locations.into_iter().zip(large).map(appended).collect())
     }
 
     /// Caches new log entries in memory and writes their large payloads to segment files. Returns
-    /// the rows to write, their size in bytes, and whether the segment files need a sync.
-    fn store(&self, mut entries: Vec<Entry>, last: LogId) -> io::Result<(WriteBatch, usize, bool)> {
+    /// the operation that makes them durable.
+    fn store(&self, mut entries: Vec<Entry>, last: LogId) -> io::Result<CommitOp> {
         let _storing = self.0.storing.lock().expect("no code panics while it stores payloads");
-        let payloads = self.store_payloads(&mut entries)?;
+        let appended = self.store_payloads(&mut entries)?;
         let mut rows = WriteBatch::new();
         let mut bytes = 0;
         for entry in &entries {
@@ -68,17 +71,13 @@ impl LogStore {
         let mut inner = self.0.lock();
         entries.into_iter().for_each(|entry| inner.tail.push(entry));
         inner.last = Some(last);
-        Ok((rows, bytes, payloads))
+        Ok(CommitOp { rows, bytes, appended, sync: true, ..CommitOp::default() })
     }
 
     async fn write(&self, rows: WriteBatch, sync: bool) -> io::Result<()> {
         let context = &self.0.context;
         if !sync {
-            let done = Completion::Ignore;
-            return context
-                .queue
-                .push(CommitOp { rows, bytes: 0, payloads: false, sync, completion: done })
-                .await;
+            return context.queue.push(CommitOp { rows, ..CommitOp::default() }).await;
         }
         context.queue.write(rows, false).await.map_err(io::Error::other)
     }
@@ -126,13 +125,9 @@ impl RaftLogStorage<Types> for LogStore {
             flushed.io_completed(Ok(()));
             return Ok(());
         };
-        let (rows, bytes, payloads) = self.store(entries, last)?;
-        let done = Completion::Appended { log: self.0.clone(), index: last.index, flushed };
-        self.0
-            .context
-            .queue
-            .push(CommitOp { rows, bytes, payloads, sync: true, completion: done })
-            .await?;
+        let op = self.store(entries, last)?;
+        let completion = Completion::Appended { log: self.0.clone(), index: last.index, flushed };
+        self.0.context.queue.push(CommitOp { completion, ..op }).await?;
         self.0.appended.send_replace(last.index);
         Ok(())
     }

@@ -11,6 +11,7 @@ use super::directory::segment_path;
 use super::format::{self, FRAME_HEADER_BYTES};
 use super::positional_io;
 use crate::error::Error;
+use crate::journaled::AppendedPayload;
 use crate::payload::PayloadLocation;
 
 /// Read-only access to a segment directory. No node can open the directory while it exists.
@@ -18,6 +19,7 @@ use crate::payload::PayloadLocation;
 pub struct SegmentReader {
     directory: PathBuf,
     key: Option<Key>,
+    journaled: Vec<AppendedPayload>,
     _lock: File,
 }
 
@@ -31,7 +33,13 @@ impl SegmentReader {
         let lock = File::open(directory).map_err(|e| Error::io(format!("opening {shown}"), e))?;
         rustix::fs::flock(&lock, FlockOperation::NonBlockingLockShared)
             .map_err(|e| Error::io(format!("locking {shown} (is a node using it?)"), e.into()))?;
-        Ok(Self { directory: directory.to_owned(), key, _lock: lock })
+        Ok(Self { directory: directory.to_owned(), key, journaled: Vec::new(), _lock: lock })
+    }
+
+    /// Adds the node's [journaled](crate::journaled::read) payloads, which its segments may lack.
+    #[must_use]
+    pub fn with_journaled(self, journaled: Vec<AppendedPayload>) -> Self {
+        Self { journaled, ..self }
     }
 
     /// Reads a payload and verifies its checksum.
@@ -39,6 +47,9 @@ impl SegmentReader {
     /// # Errors
     /// The payload is corrupt, unreadable or missing.
     pub fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
+        if let Ok(index) = self.journaled.binary_search_by_key(&at, |it| it.location) {
+            return Ok(self.journaled[index].bytes.clone());
+        }
         let path = segment_path(&self.directory, at.segment);
         let what = || format!("payload at offset {} of {}", at.offset, path.display());
         let file = File::open(&path).map_err(|e| Error::unreadable(what(), e))?;

@@ -5,15 +5,19 @@
 //! a corrupt spot may still be in use.
 
 use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
 
+use kontiki_encryption::PayloadCipher;
 use rustix::fs::SeekFrom;
 use rustix::io::Errno;
 
-use super::directory::Directory;
+use super::directory::{self, Directory};
 use super::format::{self, FILE_HEADER_BYTES, FRAME_HEADER_BYTES};
 use super::positional_io;
 use crate::error::Error;
 use crate::id::SegmentId;
+use crate::journaled::AppendedPayload;
 
 /// Number of bytes per read when checking for trailing zeros.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -27,6 +31,44 @@ pub struct RecoveredSegment {
     pub bytes: u64,
     /// Description of the corruption, if the whole segment is unusable.
     pub corruption: Option<String>,
+}
+
+/// Writes journaled payloads back into their segments, which may be torn, short or missing.
+pub fn restore(directory: &Directory, journaled: &[AppendedPayload]) -> Result<(), Error> {
+    for payloads in journaled.chunk_by(|a, b| a.location.segment == b.location.segment) {
+        let id = payloads[0].location.segment;
+        restore_segment(directory, id, payloads).map_err(|error| {
+            if Errno::from_io_error(&error).is_some_and(directory::is_full) {
+                return directory.full_error();
+            }
+            Error::io(format!("restoring payloads in {}", directory.path(id).display()), error)
+        })?;
+    }
+    if journaled.is_empty() { Ok(()) } else { directory.sync() }
+}
+
+/// Also writes the frames that look intact: after a failed sync, the page cache can have bytes that
+/// the disk lacks, and that the kernel would not write again.
+fn restore_segment(
+    directory: &Directory,
+    id: SegmentId,
+    payloads: &[AppendedPayload],
+) -> io::Result<()> {
+    let file = File::options().write(true).create(true).truncate(false).open(directory.path(id))?;
+    file.write_all_at(&format::file_header(id, directory.key()), 0)?;
+    let cipher = directory.key().map(|key| PayloadCipher::new(key, id.0));
+    let mut frame = Vec::new();
+    for AppendedPayload { location, shard, bytes } in payloads {
+        frame.clear();
+        if let Some(cipher) = &cipher {
+            format::seal_frame(cipher, location, *shard, bytes, &mut frame);
+        } else {
+            frame.extend(format::frame_header(location, *shard));
+            frame.extend_from_slice(bytes);
+        }
+        file.write_all_at(&frame, location.offset.into())?;
+    }
+    file.sync_data()
 }
 
 /// Inspects and trims a segment. Returns `None` if it held no payloads and was removed.

@@ -12,6 +12,7 @@ use super::{Device, DeviceStatus, Disk, ReadError, ReadLatency};
 use crate::cold::ColdReads;
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
+use crate::journaled::{self, AppendedPayload};
 use crate::payload::{
     PayloadLocation, PayloadStats, Payloads, PinBarrier, SegmentInfo, SegmentPin,
 };
@@ -114,10 +115,20 @@ impl PayloadsDevice {
         self.unsynced.clear();
     }
 
-    fn open(&mut self) -> u64 {
+    fn open(&mut self, journaled: Vec<AppendedPayload>) -> u64 {
         let (epoch, lost) = self.status.reopen();
         if lost {
             self.discard_unsynced(0);
+        }
+        for AppendedPayload { location: at, bytes, .. } in journaled {
+            let segment = self.segments.entry(at.segment).or_insert_with(Segment::new);
+            let end = u64::from(at.offset) + HEADER_BYTES + u64::from(at.length);
+            segment.bytes = segment.bytes.max(end);
+            segment
+                .frames
+                .insert(at.offset, Frame { payload: bytes, crc: at.crc, read_error: None });
+            // The restored segments are synced.
+            self.unsynced.clear();
         }
         self.segments.retain(|_, segment| !segment.frames.is_empty());
         self.appended_bytes = 0;
@@ -214,11 +225,12 @@ pub struct MemoryPayloads {
 }
 
 impl MemoryPayloads {
-    /// Opens the payload store on a simulated disk and starts a new segment. Stores opened earlier
-    /// on that disk become stale.
+    /// Opens the payload store on a simulated disk, restores the journaled payloads, and starts a
+    /// new segment. Stores opened earlier on that disk become stale.
     #[must_use]
     pub fn open(disk: &Disk, options: Options) -> Arc<Self> {
-        let epoch = disk.payloads().open();
+        let journaled = journaled::read(&disk.view()).unwrap_or_default();
+        let epoch = disk.payloads().open(journaled);
         Arc::new(Self {
             disk: disk.clone(),
             epoch,

@@ -27,7 +27,7 @@ pub struct WriterOptions {
     pub writer: u32,
     /// Number of records per batch.
     pub batch_records: u32,
-    /// Size of a record's value. Batches of 4 KiB or more are stored outside the Raft log.
+    /// Size of a record's value. Batches of 2 KiB or more are stored outside the Raft log.
     pub value_bytes: usize,
     /// Delay after each batch, so that the writer does not saturate the disk.
     pub pause: Duration,

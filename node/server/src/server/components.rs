@@ -146,7 +146,9 @@ impl Storage {
                     engine.allow_salvage(is_useful);
                 }
                 let rocks = Arc::downgrade(&engine);
-                let payloads = Arc::new(Files::open(&segments, segment_options, key)?);
+                let journaled = kontiki_storage::journaled::read(engine.as_ref())?;
+                let payloads =
+                    Arc::new(Files::restore(&segments, segment_options, key, &journaled)?);
                 Ok(Self { engine, payloads, rocks, encryption })
             });
         let opened = opened.await.context("failed to open the data directory")?;

@@ -337,6 +337,9 @@ impl Cluster {
         let is_up = |node| node == self.0.node || up.contains_key(&node);
         self.0.raft.throttle_copies(self.with_catalog(|it| it.copy_throttle(self.0.node, is_up)));
         self.record_feature_level().await;
+        if self.0.shards.supports(FeatureLevel::JOURNALED_PAYLOADS) {
+            self.0.raft.allow_payload_journal();
+        }
         self.update_peers(peers);
         self.store_members().await;
         self.check_catalog_replica().await;

@@ -17,6 +17,17 @@ pub(super) const SCRIPTS: &[Script] = &[
         },
     },
     Script {
+        name: "script-blackout-payloads",
+        mutants: &["checkpoint-without-sync"],
+        configure: |mut it| {
+            it.raft.inline_bytes_max = 32;
+            it.with_clients(&[Workload::SteadyWriter])
+                .with_fault("cluster-power-loss")
+                .with_sync_ms(20)
+                .with_work_ms(10_000)
+        },
+    },
+    Script {
         name: "script-snapshot",
         mutants: &["forget-producers-in-snapshot"],
         configure: |mut it| {

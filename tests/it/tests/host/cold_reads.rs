@@ -15,7 +15,7 @@ use kontiki_it::{Cluster, LaunchConfig, read_all, wait};
 
 const CONFIG: &str = "[server]\nworker_threads = 1\n";
 /// The sizes of a body that is stored in its row, and of one in a segment.
-const SIZES: [usize; 2] = [3_000, 9_000];
+const SIZES: [usize; 2] = [1_500, 9_000];
 const QUEUE: &str = "jobs";
 const STORE: &str = "ledger";
 

@@ -10,6 +10,7 @@ mod connections;
 mod default_ports;
 mod engine;
 mod full_disks;
+mod power_loss;
 mod write_order;
 
 use std::path::Path;
@@ -87,6 +88,9 @@ fn main() -> ExitCode {
         ),
         trial("no_runtime_thread_waits_for_a_disk_read", &seccomp(), || {
             SlowDisk::run(cold_reads::no_runtime_thread_waits_for_a_disk_read).unwrap();
+        }),
+        trial("large_writes_survive_the_loss_of_unsynced_segments", &seccomp(), || {
+            SlowDisk::run(power_loss::large_writes_survive_the_loss_of_unsynced_segments).unwrap();
         }),
         trial("a_slow_leader_hands_over_without_reordering_writes", &seccomp(), || {
             SlowDisk::run(write_order::a_slow_leader_hands_over_without_reordering_writes).unwrap();

@@ -40,22 +40,23 @@ async fn corrupt_payload_is_repaired_from_peers() {
     fixture.wait_for_progress().await;
     let (shard, leader) = fixture.cluster.leader(TOPIC, 0).await;
     let corrupted = leader % 3 + 1;
-    fixture.cluster.node(corrupted).kill();
+    // After a kill, the node could restore the batch from its journaled copy.
+    fixture.cluster.node(corrupted).terminate().await;
 
     // Pick a record of writer 2: its batches are large, so they are stored verbatim in segment
     // files rather than in the Raft log.
     let id = RecordId { writer: 2, number: 45 };
     let marker = id.marker().into_bytes();
     let mut found = None;
+    let segments = fixture.cluster.node(corrupted).spec.data.join("segments");
     for path in files::list_recursive(&fixture.cluster.node(corrupted).spec.data) {
         if let Some(at) = files::find_bytes(&path, &marker).expect("the files can be read") {
-            found.get_or_insert((path, at));
+            assert_eq!(process::key_file(), None, "the record must be encrypted");
+            found = found.or(path.starts_with(&segments).then_some((path, at)));
         }
     }
     if process::key_file().is_some() {
-        assert_eq!(found, None, "the record must be encrypted");
         // The first batch starts after the headers of the file and of its frame.
-        let segments = fixture.cluster.node(corrupted).spec.data.join("segments");
         found = Some((files::list_recursive(&segments).remove(0), 1_000));
     }
     let (path, at) = found.expect("an acknowledged record is on disk");

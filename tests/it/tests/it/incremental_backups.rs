@@ -38,7 +38,7 @@ async fn produce(cluster: &Cluster, topic: &str, numbers: std::ops::Range<usize>
     let producer = client.producer(Default::default()).await.unwrap();
     let random = random_bytes(numbers.end * 4_000);
     for number in numbers {
-        let bytes = &random[number * 4_000..][..[4_000, 1_500][number % 2]];
+        let bytes = &random[number * 4_000..][..[4_000, 1_400][number % 2]];
         let value = base64::engine::general_purpose::STANDARD.encode(bytes);
         let record = kontiki_client::NewRecord::new(topic, value).partition(0);
         producer.send(record).await.unwrap().await.unwrap();

@@ -205,7 +205,10 @@ async fn the_newest_replica_is_used_and_a_damaged_batch_is_read_from_another() {
     cluster.node(1).kill();
     let ledger = Arc::new(Ledger::new());
     write(&cluster, &ledger, 1).await;
-    cluster.nodes.iter_mut().for_each(process::Node::kill);
+    // After a kill, the damaged batch could still have a journaled copy.
+    for id in [2, 3] {
+        cluster.node(id).terminate().await;
+    }
     let (kept, data) = take_data(cluster);
     let target = kept.path().join("backups");
     let source = |report: &Value| report["shards"][shard]["source"]["node"].as_u64().unwrap();
