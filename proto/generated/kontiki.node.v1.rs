@@ -412,6 +412,9 @@ pub struct ProposeRequest {
     /// shard's later ones of the same round. They would overtake the retry. 0: `apply` checks it.
     #[prost(uint64, tag = "9")]
     pub round: u64,
+    /// With `messages`: the number of messages. Older nodes send 0.
+    #[prost(uint32, tag = "10")]
+    pub message_count: u32,
     /// A hint that the command may make a queue's messages deliverable. The leader can then lease them
     /// to waiting consumers right away, without first waiting for the command to commit.
     #[prost(oneof = "propose_request::Brings", tags = "7, 8")]

@@ -197,7 +197,7 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
     if let Some(brings) = request.brings {
         let brings = match brings {
             propose_request::Brings::Messages(queue) => {
-                ConsumerWakeup::Messages(PartitionId(queue))
+                ConsumerWakeup::Messages(PartitionId(queue), request.message_count.max(1))
             }
             propose_request::Brings::Turns(queue) => ConsumerWakeup::Unblocked(PartitionId(queue)),
         };

@@ -88,16 +88,16 @@ impl PreparedLeases {
     /// Takes the queue's prepared lease command if the event `brings` should trigger it. Otherwise
     /// remembers the event, so that the next lease command is submitted at once.
     fn take(&self, shard: ShardId, brings: ConsumerWakeup) -> Option<LeaseCommand> {
-        let (ConsumerWakeup::Messages(queue) | ConsumerWakeup::Unblocked(queue)) = brings;
+        let (ConsumerWakeup::Messages(queue, _) | ConsumerWakeup::Unblocked(queue)) = brings;
         let mut queues = self.lock();
         let entry = queues.get_mut(&queue).filter(|entry| entry.shard == shard)?;
         let order = entry.order.take_if(|order| match brings {
-            ConsumerWakeup::Messages(_) => true,
+            ConsumerWakeup::Messages(..) => true,
             ConsumerWakeup::Unblocked(_) => order.turns,
         });
         match (&order, brings) {
             (Some(_), _) => entry.missed = MissedTriggers::default(),
-            (None, ConsumerWakeup::Messages(_)) => entry.missed.messages = true,
+            (None, ConsumerWakeup::Messages(..)) => entry.missed.messages = true,
             (None, ConsumerWakeup::Unblocked(_)) => entry.missed.turns = true,
         }
         order
@@ -203,7 +203,7 @@ mod tests {
         let prepare = |turns| slot.prepare(Bytes::new(), turns).is_some();
         assert!(prepare(true));
         assert!(
-            prepared.take(ShardId(1), ConsumerWakeup::Messages(queue)).is_none(),
+            prepared.take(ShardId(1), ConsumerWakeup::Messages(queue, 1)).is_none(),
             "the command was canceled"
         );
         assert!(!prepare(false), "an enqueue is in flight with no lease command after it");

@@ -75,9 +75,10 @@ impl Part {
         }
         // A command can name only one queue. New messages matter more than unblocked ones.
         if let Write::Send(enqueue) = &write
-            && !matches!(self.brings, Some(ConsumerWakeup::Messages(_)))
+            && !matches!(self.brings, Some(ConsumerWakeup::Messages(..)))
         {
-            self.brings = Some(ConsumerWakeup::Messages(enqueue.queue));
+            self.brings =
+                Some(ConsumerWakeup::Messages(enqueue.queue, enqueue.header.record_count));
         } else if let Write::Settle(settle) = &write {
             self.brings.get_or_insert(ConsumerWakeup::Unblocked(settle.queue));
         }

@@ -264,8 +264,8 @@ pub struct ParkedRange {
 /// The reason why a command may make messages available to a queue's waiting consumers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConsumerWakeup {
-    /// The command adds messages to this queue.
-    Messages(PartitionId),
+    /// The command adds about this many messages to this queue.
+    Messages(PartitionId, u32),
     /// The command acknowledges or releases messages of this queue, which may make others
     /// deliverable.
     Unblocked(PartitionId),
@@ -277,7 +277,9 @@ impl Command {
     #[must_use]
     pub fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
         match self {
-            Self::Enqueue(enqueue) => Some(ConsumerWakeup::Messages(enqueue.queue)),
+            Self::Enqueue(enqueue) => {
+                Some(ConsumerWakeup::Messages(enqueue.queue, enqueue.header.record_count))
+            }
             Self::WriteOnce(command) => command.consumer_wakeup(),
             Self::Settle { queue, .. } => Some(ConsumerWakeup::Unblocked(*queue)),
             Self::Acquire { .. }

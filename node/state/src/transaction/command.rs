@@ -45,7 +45,7 @@ impl Command {
         let Some(Step::Execute { writes, .. }) = self.steps.last() else { return None };
         writes.iter().find_map(|write| {
             let Write::Send(enqueue) = write else { return None };
-            Some(ConsumerWakeup::Messages(enqueue.queue))
+            Some(ConsumerWakeup::Messages(enqueue.queue, enqueue.header.record_count))
         })
     }
 }

@@ -97,7 +97,7 @@ fn many_small_writes_are_split_by_count() {
 fn the_first_send_or_else_the_first_settlement_wakes_consumers() {
     let brings = |writes| split(writes, None)[0].brings;
     let mixed = vec![settle(1, 7), send(1, 8, vec![0]), send(1, 9, vec![0]), settle(1, 6)];
-    assert_eq!(brings(mixed), Some(ConsumerWakeup::Messages(PartitionId(8))));
+    assert_eq!(brings(mixed), Some(ConsumerWakeup::Messages(PartitionId(8), 1)));
     let settlements = vec![settle(1, 7), settle(1, 6)];
     assert_eq!(brings(settlements), Some(ConsumerWakeup::Unblocked(PartitionId(7))));
 }

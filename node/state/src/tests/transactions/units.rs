@@ -319,7 +319,7 @@ fn only_commands_without_execute_are_retried() {
     let execute = Command { steps: vec![execute(id(1), vec![key("k"), send(BYTES)])] };
     let stage = Command { steps: vec![begin(id(1)), stage(id(1), 0, vec![send(BYTES)])] };
     assert_eq!((execute.is_idempotent(), stage.is_idempotent()), (false, true));
-    assert_eq!(execute.consumer_wakeup(), Some(queue::ConsumerWakeup::Messages(QUEUE)));
+    assert_eq!(execute.consumer_wakeup(), Some(queue::ConsumerWakeup::Messages(QUEUE, 1)));
     assert_eq!(stage.consumer_wakeup(), None);
 }
 
