@@ -3,7 +3,7 @@
 //!
 //! Memory: about 200 bytes per consumer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use kontiki_state::mutant::{self, Mutant};
@@ -24,13 +24,32 @@ pub type ConsumerRef = (PartitionId, u64);
 
 #[derive(Debug, Default)]
 struct Gateway {
-    consumers: BTreeSet<ConsumerRef>,
+    /// Each consumer, with the value of `rounds` when this shard got it. A moved consumer's
+    /// heartbeats went to another shard, so it gets the full timeout; the others keep theirs.
+    consumers: BTreeMap<ConsumerRef, u64>,
+    rounds: u64,
     silent_rounds: u32,
 }
 
 impl Gateway {
+    fn add(&mut self, consumer: ConsumerRef) {
+        self.consumers.entry(consumer).or_insert(self.rounds);
+    }
+
+    fn count_rounds(&mut self, rounds: u32) {
+        self.rounds += u64::from(rounds);
+        self.silent_rounds = self.silent_rounds.saturating_add(rounds);
+    }
+
+    /// Returns the consumers that have timed out.
+    fn lost(&self) -> impl Iterator<Item = ConsumerRef> {
+        let silent = (self.silent_rounds >= SILENT_ROUNDS_MAX).then_some(&self.consumers);
+        let is_due = |added: u64| self.rounds - added >= u64::from(SILENT_ROUNDS_MAX);
+        silent.into_iter().flatten().filter_map(move |(it, added)| is_due(*added).then_some(*it))
+    }
+
     fn is_expired(&self) -> bool {
-        self.silent_rounds >= SILENT_ROUNDS_MAX
+        self.lost().next().is_some()
     }
 }
 
@@ -93,19 +112,12 @@ impl ShardConsumers {
             Some(row) => entry.rows.insert(key, row.clone()),
             None => entry.rows.remove(&key),
         };
-        let is_new = before.is_none();
-        if let Some(before) = before {
+        let gateway = row.map(|row| row.gateway);
+        if let Some(before) = before.filter(|before| Some(before.gateway) != gateway) {
             self.unindex((queue, key), &before);
         }
-        match row.map(|row| row.gateway) {
-            Some(Some(id)) => {
-                let gateway = self.gateways.entry(id).or_default();
-                // A moved consumer's heartbeats went to another shard, so it gets the full timeout.
-                if is_new && !gateway.is_expired() {
-                    gateway.silent_rounds = 0;
-                }
-                gateway.consumers.insert((queue, key));
-            }
+        match gateway {
+            Some(Some(id)) => self.gateways.entry(id).or_default().add((queue, key)),
             Some(None) => self.polling.extend([((queue, key), None)]),
             None => {}
         }
@@ -115,7 +127,7 @@ impl ShardConsumers {
         self.polling.remove(&consumer);
         if let Some(id) = row.gateway
             && let Some(gateway) = self.gateways.get_mut(&id)
-            && gateway.consumers.remove(&consumer)
+            && gateway.consumers.remove(&consumer).is_some()
             && gateway.consumers.is_empty()
         {
             self.gateways.remove(&id);
@@ -147,14 +159,17 @@ impl ShardConsumers {
 
     /// Returns the consumers of a gateway.
     pub fn of_gateway(&self, gateway: u64) -> impl Iterator<Item = ConsumerRef> {
-        self.gateways.get(&gateway).into_iter().flat_map(|it| it.consumers.iter().copied())
+        self.gateways.get(&gateway).into_iter().flat_map(|it| it.consumers.keys().copied())
     }
 
     /// Restarts all timers, because consumers could not have reached this replica.
     pub fn restart_timers(&mut self) {
-        let rounds =
-            if mutant::is(Mutant::QueueConsumersForgotten) { SILENT_ROUNDS_MAX } else { 0 };
-        self.gateways.values_mut().for_each(|gateway| gateway.silent_rounds = rounds);
+        for gateway in self.gateways.values_mut() {
+            gateway.silent_rounds = 0;
+            if mutant::is(Mutant::QueueConsumersForgotten) {
+                gateway.count_rounds(SILENT_ROUNDS_MAX);
+            }
+        }
         self.polling.values_mut().for_each(|timer| *timer = None);
     }
 
@@ -174,10 +189,8 @@ impl ShardConsumers {
     pub fn round(&mut self, now: Instant) -> Round {
         let mut round = Round::default();
         for gateway in self.gateways.values_mut() {
-            gateway.silent_rounds = gateway.silent_rounds.saturating_add(1);
-            if gateway.is_expired() {
-                round.lost.extend(&gateway.consumers);
-            }
+            gateway.count_rounds(1);
+            round.lost.extend(gateway.lost());
         }
         for (&(queue, key), timer) in &mut self.polling {
             let (since, check_at) = *timer.get_or_insert((now, now));
@@ -201,5 +214,24 @@ impl ConsumerIndex {
     /// Calls `access` with the consumers of a shard, under a lock that `apply` needs too.
     pub fn with<T>(&self, shard: ShardId, access: impl FnOnce(&mut ShardConsumers) -> T) -> T {
         access(self.0.lock().expect("nothing panics under this lock").entry(shard).or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moved_consumer_gets_the_full_timeout_without_extending_that_of_others() {
+        let (resident, moved) = ((PartitionId(1), 1), (PartitionId(2), 1));
+        let mut gateway = Gateway::default();
+        gateway.add(resident);
+        gateway.count_rounds(SILENT_ROUNDS_MAX - 1);
+        gateway.add(moved);
+        assert!(!gateway.is_expired());
+        gateway.count_rounds(1);
+        assert_eq!(gateway.lost().collect::<Vec<_>>(), [resident]);
+        gateway.count_rounds(SILENT_ROUNDS_MAX - 1);
+        assert_eq!(gateway.lost().collect::<Vec<_>>(), [resident, moved]);
     }
 }
