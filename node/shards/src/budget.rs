@@ -17,6 +17,10 @@ impl Budget {
         Arc::new(Self { used: AtomicUsize::new(0), limit })
     }
 
+    pub(crate) fn is_half_free(&self) -> bool {
+        self.used.load(Ordering::Relaxed) <= self.limit / 2
+    }
+
     /// Reserves bytes until the returned value is dropped; `None` if that exceeds the limit. If
     /// nothing is reserved yet, any size is granted.
     #[must_use]

@@ -313,6 +313,12 @@ impl Node {
         if share.try_grow_to(bytes) { Ok(()) } else { Err(self.writes_throttled()) }
     }
 
+    /// Whether at most half of `broker.produce.in_flight_bytes_max` is reserved.
+    #[must_use]
+    pub fn has_spare_write_budget(&self) -> bool {
+        self.writes.is_half_free()
+    }
+
     fn writes_throttled(&self) -> Error {
         let options = &self.options.produce;
         let (name, limit) = ("broker.produce.in_flight_bytes_max", options.in_flight_bytes_max);

@@ -18,6 +18,8 @@ pub enum Mutant {
     QueueForgetDeduplication,
     /// A write that a node repeats after a lost response is stored again.
     AmqpRepeatStoredAgain,
+    /// A pipelined write to a queue is stored although the one before it was not.
+    AmqpPredecessorIgnored,
     /// A FIFO group delivers its next message while an earlier one is leased.
     QueueGroupsOutOfOrder,
     /// A message that has exhausted its attempts is dropped instead of dead-lettered.

@@ -95,7 +95,7 @@ pub use self::redrive::{
 };
 pub use self::reply::{EnqueueReply, Grant, Reply, SettleOutcome};
 pub use self::state::{Counts, Demand, QueueState, Reservation, Totals, TrackingState};
-pub use self::write::{Write, WriteOnce, WriteResult};
+pub use self::write::{Predecessor, Write, WriteOnce, WriteResult};
 pub use crate::queue_settings::{
     AttemptCounter, Backoff, Breaker, CLASS_BYTES_MAX, CLASSES_MAX, Deduplication, HORIZON_MS_MAX,
     LengthCounted, LimitScope, Overflow, PriorityOrder, PurgeScope, QueueSettings, Retry, Scope,

@@ -22,19 +22,38 @@ pub struct WriteOnce {
     #[cbor(n(2), with = "minicbor::bytes")]
     pub process: [u8; 16],
     /// Increases with each command of the process. A command that arrives after a later one is
-    /// rejected, so a process may wait for only one command per partition at a time.
+    /// rejected, unless it is a repeat whose results are still kept.
     #[n(3)]
     pub sequence: u64,
     /// One write per payload, in the same order. Each refers to its payload by the index 0, and is
     /// accepted or rejected on its own.
     #[n(4)]
     pub writes: Vec<Write>,
+    /// Set if the process has earlier commands in flight to the partition. Requires the feature
+    /// level [`CHECKED_ORDER`](crate::level::FeatureLevel::CHECKED_ORDER).
+    #[n(5)]
+    pub predecessor: Option<Predecessor>,
+}
+
+/// The commands that were in flight when a [`WriteOnce`] was proposed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct Predecessor {
+    /// The last of them. Unless all its writes were accepted, the new command is rejected.
+    #[n(0)]
+    pub sequence: u64,
+    /// The first of them. The results of older commands are no longer needed.
+    #[n(1)]
+    pub oldest_in_flight: u64,
 }
 
 impl WriteOnce {
     pub(crate) fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
-        let enqueues = matches!(self.writes.first(), Some(Write::Enqueue(_)));
-        enqueues.then_some(ConsumerWakeup::Messages(self.partition))
+        let count = |write: &Write| match write {
+            Write::Enqueue(enqueue) => Some(enqueue.header.record_count),
+            Write::Spill(_) | Write::Append { .. } => None,
+        };
+        let count = self.writes.iter().filter_map(count).reduce(u32::saturating_add)?;
+        Some(ConsumerWakeup::Messages(self.partition, count))
     }
 }
 

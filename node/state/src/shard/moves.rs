@@ -11,8 +11,9 @@ use crate::rejection::Rejection;
 impl Command {
     /// Returns the partition of a command that may be repeated on another shard after a move.
     ///
-    /// Appends do not qualify, because their order must be kept. Nor do the commands that a leader
-    /// issues itself: they rest on, or are followed by, reads of rows that the move removes.
+    /// Appends and pipelined writes do not qualify, because their order must be kept. Nor do the
+    /// commands that a leader issues itself: they rest on, or are followed by, reads of rows that
+    /// the move removes.
     #[must_use]
     pub fn followed_partition(&self) -> Option<PartitionId> {
         use partition::Command as P;
@@ -37,7 +38,9 @@ impl Command {
                     | Q::SetDemand { .. }
             )
         );
-        self.partition().filter(|_| !is_leaders)
+        let is_pipelined =
+            matches!(self, Self::Queue(Q::WriteOnce(it)) if it.predecessor.is_some());
+        self.partition().filter(|_| !is_leaders && !is_pipelined)
     }
 
     /// Returns the partition of a command that names exactly one, other than an append or a move.

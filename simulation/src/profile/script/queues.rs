@@ -86,6 +86,17 @@ pub(super) const SCRIPTS: &[Script] = &[
         mutants: &["amqp-requeue-drops", "amqp-requeue-looks-new"],
         configure: |it| it.with_clients(Suite::Amqp.clients()),
     },
+    // A move refuses some of the writes in flight, and later ones go to the new shard.
+    Script {
+        name: "script-amqp-moves",
+        mutants: &["amqp-predecessor-ignored"],
+        configure: |it| {
+            it.with_clients(&[Workload::AmqpPublisher; 4])
+                .with_clients(Suite::Amqp.clients())
+                .with_clients(&[Workload::PartitionMover])
+                .with_sync_ms(40)
+        },
+    },
     // Slow syncs keep forwarded writes in flight when the leader is killed.
     Script {
         name: "script-amqp-failover",

@@ -1,4 +1,4 @@
-//! Applies a node's writes at most once, by storing the results of each process's last command.
+//! Applies a node's writes at most once, by storing the results of the commands that are in flight.
 
 use kontiki_storage::key::{Space, writer as keys};
 use kontiki_storage::{Error, Family};
@@ -9,7 +9,7 @@ use crate::apply::{ApplyError, Context, outcome};
 use crate::mutant::{self, Mutant};
 use crate::partition::{AppendSource, append};
 use crate::queue::machine::Machine;
-use crate::queue::{EnqueueReply, Reply, Write, WriteOnce, WriteResult};
+use crate::queue::{EnqueueReply, Predecessor, Reply, Write, WriteOnce, WriteResult};
 use crate::rejection::Rejection;
 use crate::{codec, partition};
 
@@ -17,6 +17,11 @@ const VERSION: u8 = 1;
 /// Rows per node and partition. With only one, a delayed command from before the node's restart
 /// would evict the row of the running process.
 const PROCESSES_KEPT: usize = 4;
+/// Limits the results and duplicates of earlier commands in a row, which each command rewrites.
+const EARLIER_ITEMS_MAX: usize = 1_024;
+
+/// The sequences and results of commands, oldest first.
+type Earlier = Vec<(u64, Vec<WriteResult>)>;
 
 /// The last command that a process wrote to a partition.
 #[derive(Encode, Decode)]
@@ -29,6 +34,17 @@ struct WriterRow {
     /// Includes rejections, because a delayed repeat must not store what was reported as rejected.
     #[n(2)]
     results: Vec<WriteResult>,
+    /// The commands before it that the process may still repeat.
+    #[n(3)]
+    earlier: Option<Earlier>,
+}
+
+impl WriterRow {
+    fn into_results(self) -> Earlier {
+        let mut all = self.earlier.unwrap_or_default();
+        all.push((self.sequence, self.results));
+        all
+    }
 }
 
 fn decode(space: Space, row: &[u8]) -> Result<WriterRow, Error> {
@@ -46,25 +62,41 @@ pub(super) fn apply(
     let space = machine.partitions.space();
     let row_key = keys::row(space, partition, node, process);
     let last = machine.queues.pending.0.get(context.view, context.batch, &row_key)?;
-    let rank = match last.map(|row| decode(space, &row)).transpose()? {
-        None => admit_process(machine, &mut context, command)?,
-        Some(last) if last.sequence < sequence || mutant::is(Mutant::AmqpRepeatStoredAgain) => {
-            last.rank
-        }
-        Some(last) if last.sequence == sequence => return Ok(Reply::Written(last.results)),
-        Some(last) => {
-            let allowed = format!("at least {}", last.sequence);
-            return Err(Rejection::invalid("sequence", sequence, &allowed).into());
-        }
-    };
+    let last = last.map(|row| decode(space, &row)).transpose()?;
+    let rank = last.as_ref().map(|last| last.rank);
+    let known = last.map(WriterRow::into_results).unwrap_or_default();
+    if let Some(&(newest, _)) = known.last().filter(|(newest, _)| *newest >= sequence)
+        && !mutant::is(Mutant::AmqpRepeatStoredAgain)
+    {
+        let outdated = || Rejection::invalid("sequence", sequence, &format!("at least {newest}"));
+        let (_, results) = known.into_iter().find(|it| it.0 == sequence).ok_or_else(outdated)?;
+        return Ok(Reply::Written(results));
+    }
+    let earlier = command.predecessor.map(|it| follow(known, it)).transpose()?;
+    let rank = rank.map_or_else(|| admit_process(machine, &mut context, command), Ok)?;
     let mut results = Vec::with_capacity(command.writes.len());
     for (at, one) in command.writes.iter().enumerate() {
         let payloads = context.payloads.get(at..=at).unwrap_or_default();
         results.push(outcome(write(machine, Context { payloads, ..context.reborrow() }, one))?);
     }
-    let row = WriterRow { sequence, rank, results };
+    let row = WriterRow { sequence, rank, results, earlier };
     context.batch.put(Family::State, row_key, codec::encode(VERSION, &row));
     Ok(Reply::Written(row.results))
+}
+
+/// Checks a command's predecessor, and returns the results that its row must keep.
+fn follow(mut known: Earlier, predecessor: Predecessor) -> Result<Earlier, Rejection> {
+    let is_stored = known.last().is_some_and(|(sequence, results)| {
+        *sequence == predecessor.sequence && results.iter().all(Result::is_ok)
+    });
+    known.retain(|(sequence, _)| *sequence >= predecessor.oldest_in_flight);
+    let replies = known.iter().flat_map(|(_, results)| results).flatten().flatten();
+    let items: usize = replies.map(|reply| 1 + reply.duplicates.len()).sum();
+    if (is_stored || mutant::is(Mutant::AmqpPredecessorIgnored)) && items <= EARLIER_ITEMS_MAX {
+        return Ok(known);
+    }
+    let allowed = "the last stored command, within the window";
+    Err(Rejection::invalid("predecessor", predecessor.sequence, allowed))
 }
 
 /// Makes room for the row of a node's new process, and returns its rank.

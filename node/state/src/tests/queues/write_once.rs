@@ -5,7 +5,7 @@ use kontiki_storage::id::NodeId;
 use kontiki_storage::{Family, View as _, key};
 
 use super::*;
-use crate::queue::{Write, WriteOnce};
+use crate::queue::{Predecessor, Write, WriteOnce};
 use crate::tests::frozen::{compare, hex};
 
 impl Fixture {
@@ -17,9 +17,27 @@ impl Fixture {
         sequence: u64,
         counts: &[u32],
     ) -> Result<Vec<Option<u64>>, Rejection> {
+        self.write_after(None, process, sequence, counts)
+    }
+
+    /// Writes one batch while the commands `in_flight` are unanswered.
+    fn write_pipelined(&mut self, in_flight: &[u64], sequence: u64, count: u32) -> Option<u64> {
+        let (oldest_in_flight, last) = (in_flight[0], in_flight[in_flight.len() - 1]);
+        let predecessor = Predecessor { sequence: last, oldest_in_flight };
+        self.write_after(Some(predecessor), 1, sequence, &[count]).ok()?[0]
+    }
+
+    fn write_after(
+        &mut self,
+        predecessor: Option<Predecessor>,
+        process: u8,
+        sequence: u64,
+        counts: &[u32],
+    ) -> Result<Vec<Option<u64>>, Rejection> {
         let write = |count: &u32| Write::Enqueue(batch_of(header(*count, self.now()), Vec::new()));
         let (process, writes) = ([process; 16], counts.iter().map(write).collect());
-        let command = WriteOnce { partition: QUEUE, node: NodeId(1), process, sequence, writes };
+        let command =
+            WriteOnce { partition: QUEUE, node: NodeId(1), process, sequence, writes, predecessor };
         let payloads = vec![PayloadRef::Inline(Bytes::from(vec![b'x'; 100])); counts.len()];
         let reply = self.apply(Command::WriteOnce(command), &payloads)?;
         let Reply::Written(results) = reply else { panic!("{reply:?}") };
@@ -56,6 +74,32 @@ fn a_repeat_gets_the_original_results_even_if_the_queue_has_room_by_then() {
 }
 
 #[test]
+fn each_command_in_flight_can_be_repeated_until_a_later_one_releases_it() {
+    let mut fixture = Fixture { reload: true, ..Fixture::new(QueueSettings::default()) };
+    for _ in 0..2 {
+        assert_eq!(fixture.write_once(1, 1, &[1]), Ok(vec![Some(0)]));
+        assert_eq!(fixture.write_pipelined(&[1], 4, 1), Some(1));
+        assert_eq!(fixture.write_pipelined(&[1, 4], 6, 1), Some(2));
+    }
+    assert_eq!(fixture.write_pipelined(&[4, 6], 7, 1), Some(3));
+    assert_eq!(fixture.write_once(1, 4, &[1]), Ok(vec![Some(1)]));
+    assert!(fixture.write_once(1, 1, &[1]).is_err());
+    assert_eq!(fixture.offsets(9), [0, 1, 2, 3]);
+}
+
+#[test]
+fn a_command_is_refused_if_its_predecessor_is_missing_or_was_rejected() {
+    let mut fixture = Fixture::new(QueueSettings { length_max: 3, ..QueueSettings::default() });
+    assert_eq!(fixture.write_pipelined(&[1], 2, 1), None);
+    assert_eq!(fixture.writer_rows(), 0);
+    assert_eq!(fixture.write_once(1, 3, &[1]), Ok(vec![Some(0)]));
+    assert_eq!(fixture.write_pipelined(&[3, 4], 5, 1), None);
+    assert_eq!(fixture.write_pipelined(&[3], 6, 3), None, "the queue is too short");
+    assert_eq!(fixture.write_pipelined(&[3, 6], 7, 1), None);
+    assert_eq!(fixture.write_once(1, 8, &[1]), Ok(vec![Some(1)]));
+}
+
+#[test]
 fn restarts_repeat_no_id_and_leave_a_bounded_number_of_rows() {
     let mut fixture = Fixture::new(QueueSettings::default());
     for (offset, process) in (0..).zip((1..=10).rev()) {
@@ -83,7 +127,8 @@ fn the_command_and_its_row_are_frozen() {
         Write::Append { append, wall_ms: Some(5) },
     ];
     let (node, process) = (NodeId(1), [2; 16]);
-    let command = WriteOnce { partition: QUEUE, node, process, sequence: 3, writes };
+    let command =
+        WriteOnce { partition: QUEUE, node, process, sequence: 3, writes, predecessor: None };
     let command = shard::Command::from(Command::WriteOnce(command)).encode();
     let payloads = vec![PayloadRef::Inline(Bytes::from(vec![b'x'; 100])); 3];
     let reply = fixture.shard.apply_bytes(&command, &payloads);
