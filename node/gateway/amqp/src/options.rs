@@ -30,7 +30,7 @@ pub struct Options {
     /// disabled. 0 ..= 100; default 5.
     pub linger_ms: u64,
     /// For a fast consumer of a deep backlog, the node leases in advance the messages that the
-    /// consumer will process in this time; 0: disabled. 0 ..= 50; default 10.
+    /// consumer will process in this time plus two commits; 0: disabled. 0 ..= 50; default 10.
     pub read_ahead_ms: u64,
     /// Minimum interval at which a channel stores its consumers' acknowledgements. Those that are
     /// not stored when the node fails cause redeliveries; 0: each is stored at once. 0 ..= 100;
