@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutant::{self, Mutant};
 
+/// The default HTTP/2 window of a stream to another node, which limits its bytes per round trip.
+pub const PEER_WINDOW_BYTES: u32 = 16 << 20;
+
 /// Raft settings of one node. Times are in milliseconds and sizes in bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
@@ -49,8 +52,8 @@ pub struct Options {
     pub entry_bytes_max: usize,
     /// Maximum number of commands in one log entry.
     pub entry_commands_max: usize,
-    /// Maximum proposed but unapplied log entries per shard. Further commands are queued and
-    /// batched.
+    /// Maximum proposed but unapplied log entries per shard. More than four are used only where the
+    /// latency of the network or the disks needs them. Further commands are queued and batched.
     pub entries_in_flight_max: usize,
     /// Maximum bytes of queued and in-flight commands on this node. Further commands are rejected
     /// as overloaded.
@@ -133,7 +136,7 @@ impl Default for Options {
             inline_bytes_max: crate::committer::INLINE_BYTES_DEFAULT,
             entry_bytes_max: 1 << 20,
             entry_commands_max: 4096,
-            entries_in_flight_max: 4,
+            entries_in_flight_max: 32,
             proposals_bytes_max: 128 << 20,
             tail_bytes_max: 64 << 20,
             append_bytes_max: 1 << 20,

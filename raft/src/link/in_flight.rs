@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use tokio::time::Instant;
+
 use crate::types::AppendResult;
 
 /// Tracks in-flight AppendEntries requests, and the responses that are not yet passed to openraft.
@@ -11,31 +13,31 @@ use crate::types::AppendResult;
 /// until they are answered too.
 #[derive(Default)]
 pub(super) struct InFlightAppends {
-    /// For each in-flight request, the size of its entries; 0 if it has none.
-    pub(super) requests: VecDeque<usize>,
-    /// The sum of `requests`.
+    /// For each in-flight request, the size of its entries (0 if it has none) and its send time.
+    pub(super) requests: VecDeque<(usize, Instant)>,
+    /// The total size of `requests`.
     pub(super) bytes: usize,
     responses: VecDeque<AppendResult>,
 }
 
 impl InFlightAppends {
     pub(super) fn on_sent(&mut self, entry_bytes: usize) {
-        self.requests.push_back(entry_bytes);
+        self.requests.push_back((entry_bytes, Instant::now()));
         self.bytes += entry_bytes;
     }
 
-    /// Returns whether the request had entries.
-    pub(super) fn on_response(&mut self, response: AppendResult) -> bool {
-        let entry_bytes = self.requests.pop_front().unwrap_or(0);
-        self.bytes -= entry_bytes;
+    /// Returns the request's send time if it had entries.
+    pub(super) fn on_response(&mut self, response: AppendResult) -> Option<Instant> {
         self.responses.push_back(response);
-        entry_bytes > 0
+        let (entry_bytes, sent_at) = self.requests.pop_front()?;
+        self.bytes -= entry_bytes;
+        (entry_bytes > 0).then_some(sent_at)
     }
 
     /// Returns the next AppendEntries response to pass to openraft. It is held back while an empty
     /// request sent right after it is still unanswered.
     pub(super) fn pop_response(&mut self) -> Option<AppendResult> {
-        let covers_more = self.requests.front() == Some(&0);
+        let covers_more = matches!(self.requests.front(), Some((0, _)));
         let rejected = self.responses.back().is_some_and(Result::is_err);
         if covers_more && !rejected { None } else { self.responses.pop_front() }
     }

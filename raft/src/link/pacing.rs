@@ -3,8 +3,8 @@
 //! A small entry costs a follower a request, a sync and an apply, whatever its size. Two rules
 //! share these among several entries:
 //!
-//! - A follower whose response came after a quorum's is a *spare*. It gets at most one request per
-//!   `raft.replication_gather_ms`, until the quorum needs one of its responses again.
+//! - A follower whose response came after a quorum's, but within `raft.replication_gather_ms`, is a
+//!   *spare*. It gets at most one request in that time, until the quorum needs its responses again.
 //! - A follower applies entries when it learns that they are committed, so the commit index is
 //!   withheld from requests until it covers enough of them.
 

@@ -3,10 +3,11 @@
 //! lease has lapsed, commands stay in the queue, because openraft would refuse them.
 
 mod admission;
+mod window;
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 pub(crate) use self::admission::Admission;
+use self::window::{Slot, Window};
 use super::read::QuorumContact;
 use super::{CallbackResponder, Progress, Shard};
 use crate::error::ProposeError;
@@ -101,6 +103,7 @@ struct CommandQueue {
     /// For each in-flight log entry, its [`InFlightEntry`] number and the callers that wait for it.
     entries: Vec<(u64, Vec<CommandWaiter>)>,
     next_entry_id: u64,
+    window: Window,
     /// Counts the calls of [`Self::refuse_all`].
     refusals: u64,
 }
@@ -133,7 +136,6 @@ struct SubmitterInner {
     wake: Notify,
     /// Notified when the last in-flight entry completes.
     idle: Notify,
-    in_flight: AtomicUsize,
     /// Number of followers that are low on disk space. Set to 0 if the other replicas form a
     /// quorum.
     full_followers: AtomicU32,
@@ -156,7 +158,6 @@ impl Submitter {
             in_flight: options.entries_in_flight_max,
         };
         let (queue, wake, idle) = (Mutex::default(), Notify::new(), Notify::new());
-        let in_flight = AtomicUsize::new(0);
         let full_followers = AtomicU32::new(0);
         Self(Arc::new(SubmitterInner {
             shard,
@@ -164,7 +165,6 @@ impl Submitter {
             queue,
             wake,
             idle,
-            in_flight,
             full_followers,
             limits,
             lease: Duration::from_millis(options.election_timeout_ms_max),
@@ -265,7 +265,7 @@ impl Submitter {
         self.0.wake.notify_one();
         loop {
             let idle = self.0.idle.notified();
-            if self.0.in_flight.load(Ordering::Acquire) == 0 {
+            if self.lock().window.entries() == 0 {
                 return Some(hold);
             }
             if tokio::time::timeout_at(until, idle).await.is_err() {
@@ -295,20 +295,29 @@ impl Submitter {
         queue.held.map(|(_, until)| until)
     }
 
+    /// Returns the time from which the next entry may be proposed; `None` if one must complete
+    /// first.
+    fn entry_due(&self, now: Instant) -> Option<Instant> {
+        let (queue, limits) = (self.lock(), self.0.limits);
+        let is_large =
+            queue.bytes >= limits.entry_bytes / 2 || queue.commands.len() >= limits.entry_commands;
+        queue.window.opens_at(is_large, now).filter(|_| queue.window.entries() < limits.in_flight)
+    }
+
     /// Takes as many queued commands as fit in one log entry, and marks them as in flight.
     fn take(&self) -> Option<(Vec<Command>, InFlightEntry)> {
         let mut queue = self.lock();
         if queue.commands.is_empty() || queue.held.is_some() {
             return None;
         }
+        let queued_bytes = queue.bytes;
         let (commands, pending) = self.next_entry(&mut queue);
         let number = queue.next_entry_id;
         queue.next_entry_id += 1;
         queue.entries.push((number, pending));
-        // Count the entry as in flight while still locked, so that a concurrent pause of proposals
-        // (`hold`) waits for it.
-        self.0.in_flight.fetch_add(1, Ordering::AcqRel);
-        Some((commands, InFlightEntry { submitter: self.clone(), number }))
+        let bytes = queued_bytes - queue.bytes;
+        let slot = queue.window.insert(bytes, Instant::now());
+        Some((commands, InFlightEntry { submitter: self.clone(), number, slot }))
     }
 
     fn next_entry(&self, queue: &mut CommandQueue) -> (Vec<Command>, Vec<CommandWaiter>) {
@@ -345,9 +354,9 @@ impl Submitter {
         let (raft, clock, mut role) = (&shard.0.raft, &shard.0.clock, shard.watch());
         loop {
             let is_leased = self.wait_for_lease(&shard).await;
-            let held = self.hold_deadline();
-            if is_leased
-                && self.0.in_flight.load(Ordering::Acquire) < self.0.limits.in_flight
+            let (held, now) = (self.hold_deadline(), Instant::now());
+            let due = if is_leased && held.is_none() { self.entry_due(now) } else { None };
+            if due.is_some_and(|due| due <= now)
                 && let Some((commands, entry)) = self.take()
             {
                 // Check the free disk space again, because the last check may be a second old.
@@ -366,6 +375,7 @@ impl Submitter {
             if self.lock().closed {
                 return;
             }
+            let wake_at = due.unwrap_or(now + self.0.lease).min(now + self.0.lease);
             let woken = async {
                 tokio::select! {
                     biased;
@@ -373,7 +383,7 @@ impl Submitter {
                     // Queued commands are refused when the leadership or the quorum is lost, even
                     // if the entries in flight never complete.
                     _ = role.changed(), if is_leased => {}
-                    () = tokio::time::sleep(self.0.lease), if is_leased => {}
+                    () = tokio::time::sleep_until(wake_at), if is_leased => {}
                 }
             };
             match held {
@@ -412,10 +422,12 @@ impl Submitter {
 }
 
 async fn propose(raft: &Raft, proposal: Proposal, entry: InFlightEntry, replicated: &Histogram) {
-    let (started, replicated) = (Instant::now(), replicated.clone());
+    let replicated = replicated.clone();
     let responder = CallbackResponder::new(move |result: ClientWriteResult<Types>| {
         if result.is_ok() {
-            replicated.observe(started.elapsed().as_secs_f64());
+            let now = Instant::now();
+            replicated.observe((now - entry.slot.proposed_at).as_secs_f64());
+            entry.submitter.lock().window.on_commit(entry.slot, now);
         }
         entry.complete(result);
     });
@@ -427,6 +439,7 @@ async fn propose(raft: &Raft, proposal: Proposal, entry: InFlightEntry, replicat
 struct InFlightEntry {
     submitter: Submitter,
     number: u64,
+    slot: Slot,
 }
 
 impl InFlightEntry {
@@ -472,7 +485,11 @@ impl InFlightEntry {
 impl Drop for InFlightEntry {
     fn drop(&mut self) {
         drop(self.take_waiters());
-        if self.submitter.0.in_flight.fetch_sub(1, Ordering::AcqRel) == 1 {
+        let mut queue = self.submitter.lock();
+        queue.window.remove(self.slot);
+        let is_idle = queue.window.entries() == 0;
+        drop(queue);
+        if is_idle {
             self.submitter.0.idle.notify_waiters();
         }
         self.submitter.0.wake.notify_one();

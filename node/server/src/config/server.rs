@@ -75,10 +75,10 @@ pub struct PeerOptions {
     /// least 1; default 1,024.
     pub streams_max: u32,
     /// HTTP/2 flow-control window per stream: unread bytes that a peer may send. 65,535 ..= 2^31 -
-    /// 1; default 4 MiB.
+    /// 1; default 16 MiB.
     pub stream_window_bytes: u32,
     /// HTTP/2 flow-control window per connection: unread bytes that a peer may send. 65,535 ..=
-    /// 2^31 - 1; default 16 MiB.
+    /// 2^31 - 1; default 32 MiB.
     pub connection_window_bytes: u32,
     /// Maximum size of a request's headers, in bytes. At least 1,024; default 16 KiB.
     pub header_bytes_max: u32,
@@ -96,8 +96,8 @@ impl Default for PeerOptions {
             first_byte_ms: 10_000,
             resets_max: 1_024,
             streams_max: 1_024,
-            stream_window_bytes: 4 << 20,
-            connection_window_bytes: 16 << 20,
+            stream_window_bytes: kontiki_raft::PEER_WINDOW_BYTES,
+            connection_window_bytes: 2 * kontiki_raft::PEER_WINDOW_BYTES,
             header_bytes_max: 16 << 10,
             keepalive_ms: 2_000,
             keepalive_timeout_ms: 15_000,

@@ -70,7 +70,8 @@ impl Network {
 ///
 /// openraft creates an empty request whenever the commit index changes, which would double the
 /// number of messages. To avoid that, a request is taken from openraft only if there are entries to
-/// send or the stream has been idle for a while. [`Pacing`] can delay it further.
+/// send or the stream has been idle for a while. [`Pacing`] can delay it further. No empty request
+/// follows unanswered entries, because [`InFlightAppends`] would withhold their response.
 struct Pipeline<'s, S> {
     network: &'s Network,
     session: AppendSession,
@@ -115,10 +116,12 @@ where
             let now = Instant::now();
             let paused_until = self.pacing.entries_due().filter(|due| now < *due);
             let paused_until = paused_until.max(self.catch_up_due());
-            let linger_until = paused_until.unwrap_or(self.pacing.commit_due());
-            let polls_input =
-                open && paused_until.is_none() && (self.has_entries() || linger_until <= now);
-            let wake_at = if open && !polls_input { linger_until.min(deadline) } else { deadline };
+            let commit_due = (self.in_flight.bytes == 0).then(|| self.pacing.commit_due());
+            let polls_input = open
+                && paused_until.is_none()
+                && (self.has_entries() || commit_due.is_some_and(|due| due <= now));
+            let linger_until = paused_until.or(commit_due).filter(|_| open && !polls_input);
+            let wake_at = linger_until.map_or(deadline, |until| until.min(deadline));
             // Resetting a timer is costly, so do it only if the timer has fired or must fire
             // earlier.
             if self.timer.is_elapsed() || wake_at < self.timer.deadline() {
@@ -174,14 +177,16 @@ where
 
     fn on_response(&mut self, response: AppendResult) {
         let matched = response.as_ref().ok().copied().flatten();
-        if self.in_flight.on_response(response)
+        if let Some(sent_at) = self.in_flight.on_response(response)
             && let (Some(vote), Some(matched)) = (self.vote, matched)
         {
             let Network { factory, target, acknowledged, .. } = self.network;
             acknowledged.record(vote, Some(matched));
             let voters = factory.progress.voters();
             let is_spare = factory.followers.has_quorum_without(*target, &voters, vote, matched);
-            self.pacing.set_spare(is_spare && !factory.progress.are_all_needed());
+            // Slow syncs are shared anyway, and either follower's next one may end first.
+            let is_fast = sent_at.elapsed() < factory.replication_linger;
+            self.pacing.set_spare(is_spare && is_fast && !factory.progress.are_all_needed());
         }
     }
 
