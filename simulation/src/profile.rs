@@ -426,7 +426,7 @@ impl SeedParams {
             work_ms: duration_ms.unwrap_or(30_000),
             latency_min: Duration::from_micros(500),
             latency_max: Duration::from_millis(latency_max),
-            peer_window_bytes: 4 << 20,
+            peer_window_bytes: kontiki_raft::PEER_WINDOW_BYTES,
             link_bytes_per_ms: 1 << 20,
             keepalive_ms: (500, 500),
             read_ms: 0,

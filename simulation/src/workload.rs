@@ -49,6 +49,7 @@ use tokio::sync::watch;
 use tonic::transport::Endpoint;
 
 use self::amqp::connected;
+pub use self::amqp::{Channel as AmqpChannel, QUEUE as AMQP_QUEUE};
 pub use self::direct::DirectClient;
 pub use self::groups::{DrainProgress, drain_groups};
 pub use self::load::BALLAST_RECORDS;

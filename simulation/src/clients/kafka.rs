@@ -31,7 +31,7 @@ use kontiki_checks::history::kafka::OUTPUTS;
 
 use self::actor::Actor;
 pub use self::actor::{Dial, Environment, Socket};
-pub(crate) use self::client::{decode, encode, read_frame, text};
+pub use self::client::{decode, encode, read_frame, text};
 pub use self::outliving::outlive_restore;
 use self::producer::Variant;
 

@@ -199,7 +199,7 @@ impl Node {
         let (interval_ms, timeout_ms) = self.params.keepalive_ms;
         let mut peer_server = Server::builder()
             .initial_stream_window_size(self.params.peer_window_bytes)
-            .initial_connection_window_size(16 << 20)
+            .initial_connection_window_size(2 * kontiki_raft::PEER_WINDOW_BYTES)
             .http2_keepalive_interval(Some(Duration::from_millis(interval_ms)))
             .http2_keepalive_timeout(Some(Duration::from_millis(
                 timeout_ms * DATA_KEEPALIVE_FACTOR,

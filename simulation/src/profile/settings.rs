@@ -21,7 +21,7 @@ pub(super) fn raft(rng: &mut SmallRng) -> kontiki_raft::Options {
         election_timeout_ms_max: election + heartbeat_ms,
         leader_patience_ms: pick(&[0, 2_000, 2_000]),
         entry_bytes_max: pick(&[16 << 10, 256 << 10, 1 << 20]) as usize,
-        entries_in_flight_max: pick(&[1, 2, 4]) as usize,
+        entries_in_flight_max: pick(&[1, 4, 32, 32]) as usize,
         append_bytes_max: pick(&[8 << 10, 64 << 10, 1 << 20]) as usize,
         append_window: pick(&[1, 4, 32]) as usize,
         append_timeout_ms: 1_000,

@@ -6,5 +6,6 @@ pub(super) mod connected;
 mod consume;
 mod publish;
 
+pub use self::channel::{Channel, QUEUE};
 pub(super) use self::consume::{consume, drain};
 pub(super) use self::publish::{publish, read_copies};

@@ -173,7 +173,8 @@ fn is_retriable(error: ResponseError) -> bool {
     error.is_retriable() || error == ResponseError::ConcurrentTransactions
 }
 
-pub(crate) fn encode<R: Request>(correlation_id: i32, version: i16, request: &R) -> BytesMut {
+/// Encodes a request with its size and header.
+pub fn encode<R: Request>(correlation_id: i32, version: i16, request: &R) -> BytesMut {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
@@ -188,11 +189,8 @@ pub(crate) fn encode<R: Request>(correlation_id: i32, version: i16, request: &R)
     frame
 }
 
-pub(crate) fn decode<R: Request>(
-    correlation_id: i32,
-    version: i16,
-    mut body: Bytes,
-) -> R::Response {
+/// Decodes the response to a request of type `R`.
+pub fn decode<R: Request>(correlation_id: i32, version: i16, mut body: Bytes) -> R::Response {
     let header_version = <R::Response as HeaderVersion>::header_version(version);
     let header = ResponseHeader::decode(&mut body, header_version);
     let header = header.expect("the node sends a valid response header");
@@ -206,7 +204,8 @@ async fn exchange(socket: &mut Box<dyn Socket>, frame: &[u8]) -> io::Result<Byte
     read_frame(socket).await
 }
 
-pub(crate) async fn read_frame(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+/// Reads one response, without its size.
+pub async fn read_frame(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let mut body = vec![0_u8; socket.read_u32().await? as usize];
     socket.read_exact(&mut body).await?;
     Ok(body.into())
@@ -216,7 +215,8 @@ fn address(host: &StrBytes, port: i32) -> String {
     format!("{}:{port}", host.as_str())
 }
 
-pub(crate) fn text(text: &str) -> StrBytes {
+/// Converts a string for use in a request.
+pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 

@@ -16,7 +16,7 @@ use crate::workload::direct::REQUEST_TIMEOUT;
 use crate::workload::{AMQP_SILENCE_MS, Context};
 
 /// The queue's name, which is also its binding key.
-pub(super) const QUEUE: &str = "over amqp";
+pub const QUEUE: &str = "over amqp";
 /// A queue without consumers that has the same binding.
 pub(super) const COPIES: &str = "amqp copies";
 /// The exchange that the queue is bound to.
@@ -28,7 +28,7 @@ const FRAMING_BYTES: usize = 8;
 const HEARTBEAT_S: u16 = (AMQP_SILENCE_MS / 2_000) as u16;
 
 /// An open channel on its own connection. It must not be used after an error.
-pub(super) struct Channel {
+pub struct Channel {
     stream: TracedStream,
     input: BytesMut,
     pub(super) node: u32,
@@ -46,9 +46,13 @@ impl Channel {
 
     /// Connects to a random node.
     pub(super) async fn connect(context: &mut Context) -> io::Result<Self> {
-        use connection::AMQPMethod::{Open, StartOk, TuneOk};
         let node = context.direct.random_node(&mut context.rng);
-        let stream = context.direct.stream(node, AMQP_PORT).await?;
+        Self::log_in(context.direct.stream(node, AMQP_PORT).await?, node).await
+    }
+
+    /// Opens the channel on a new connection to `node`.
+    pub async fn log_in(stream: TracedStream, node: u32) -> io::Result<Self> {
+        use connection::AMQPMethod::{Open, StartOk, TuneOk};
         let mut this = Self { stream, input: BytesMut::new(), node, close_code: None };
         this.write(&[AMQPFrame::ProtocolHeader(ProtocolVersion::amqp_0_9_1())]).await?;
         this.method(REQUEST_TIMEOUT).await?;
@@ -72,8 +76,8 @@ impl Channel {
         Ok(this)
     }
 
-    /// Declares a queue and binds it to [`EXCHANGE`].
-    pub(super) async fn declare(&mut self, name: &str) -> io::Result<()> {
+    /// Declares a queue and binds it to `amq.direct`.
+    pub async fn declare(&mut self, name: &str) -> io::Result<()> {
         let declare = queue::Declare { queue: name.into(), durable: true, ..Default::default() };
         self.call(AMQPClass::Queue(queue::AMQPMethod::Declare(declare))).await?;
         let (queue, exchange, routing_key) = (name.into(), EXCHANGE.into(), QUEUE.into());
@@ -91,19 +95,21 @@ impl Channel {
         timeout(REQUEST_TIMEOUT, self.stream.write_all(&bytes)).await?
     }
 
-    pub(super) async fn send(&mut self, method: AMQPClass) -> io::Result<()> {
+    /// Sends a method without waiting for a response.
+    pub async fn send(&mut self, method: AMQPClass) -> io::Result<()> {
         let channel = u16::from(!matches!(method, AMQPClass::Connection(_)));
         self.write(&[AMQPFrame::Method(channel, method)]).await
     }
 
     /// Sends a synchronous method and waits for its response, which must be the next method
     /// received.
-    pub(super) async fn call(&mut self, method: AMQPClass) -> io::Result<AMQPClass> {
+    pub async fn call(&mut self, method: AMQPClass) -> io::Result<AMQPClass> {
         self.send(method).await?;
         self.method(REQUEST_TIMEOUT).await
     }
 
-    pub(super) async fn publish(&mut self, exchange: &str, body: &[u8]) -> io::Result<()> {
+    /// Publishes with the routing key [`QUEUE`], without waiting for a confirm.
+    pub async fn publish(&mut self, exchange: &str, body: &[u8]) -> io::Result<()> {
         let (exchange, routing_key) = (exchange.into(), QUEUE.into());
         let publish = basic::Publish { exchange, routing_key, ..Default::default() };
         let header = AMQPContentHeader {
@@ -143,7 +149,7 @@ impl Channel {
     }
 
     /// Returns the next method, or an error if it closes the channel or the connection.
-    pub(super) async fn method(&mut self, wait: Duration) -> io::Result<AMQPClass> {
+    pub async fn method(&mut self, wait: Duration) -> io::Result<AMQPClass> {
         let frame = timeout(wait, self.frame()).await??;
         let AMQPFrame::Method(_, method) = frame else { panic!("expected a method, got {frame}") };
         if let AMQPClass::Channel(channel::AMQPMethod::Close(close)) = &method {
@@ -158,7 +164,7 @@ impl Channel {
     }
 
     /// Reads the message body that follows a `basic.deliver`.
-    pub(super) async fn content(&mut self) -> io::Result<Bytes> {
+    pub async fn content(&mut self) -> io::Result<Bytes> {
         let frame = timeout(REQUEST_TIMEOUT, self.frame()).await??;
         let AMQPFrame::Header(_, header) = frame else { panic!("expected a header, got {frame}") };
         let mut body = Vec::new();
