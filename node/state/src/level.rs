@@ -203,6 +203,8 @@ impl FeatureLevel {
     pub const STORED_OUTAGES: Self = Self(10);
     /// The feature level from which a payload may be durable only as a copy in the rows.
     pub const JOURNALED_PAYLOADS: Self = Self(10);
+    /// The feature level from which a Kafka request takes one commit on its coordinator's shard.
+    pub const MERGED_STEPS: Self = Self(10);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(10);
 }

@@ -19,6 +19,7 @@ mod parameter;
 mod place_shard;
 mod producer_ids;
 mod record_backup;
+mod repeat;
 mod restore;
 mod restore_access;
 mod schemas;

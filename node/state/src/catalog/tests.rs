@@ -37,11 +37,16 @@ impl Shard {
     }
 
     /// Applies a command. The command and its outcome are round-tripped through the codec, as in
-    /// the log.
+    /// the log. A predicted outcome must be the actual one.
     fn apply(&mut self, command: &Command) -> Result<Reply, Rejection> {
         self.stamp.index.0 += 1;
         let command = codec::decode(1, &codec::encode(1, command)).unwrap();
+        let (predicted, version) =
+            (self.catalog.outcome_of_repeat(&command), self.catalog.version());
         let outcome = self.catalog.apply(self.stamp, &command, &mut self.batch, &mut self.effects);
+        if let Some(predicted) = predicted {
+            assert_eq!((&predicted, version), (&outcome, self.catalog.version()), "{command:?}");
+        }
         codec::decode(1, &codec::encode(1, &outcome)).unwrap()
     }
 }

@@ -54,7 +54,7 @@ pub fn apply(
     let mut machine = Machine { partitions, queues, context, space, totals: None, used_payloads };
     let mut reply = Reply { steps: Vec::with_capacity(command.steps.len()), refusal: None };
     for step in &command.steps {
-        match machine.step(step) {
+        match machine.step(step, reply.steps.last()) {
             Ok(done) => reply.steps.push(done),
             Err(StepError { error: ApplyError::Failed(error), .. }) => return Err(error),
             Err(StepError { write, error: ApplyError::Rejected(rejection) }) => {
@@ -101,7 +101,7 @@ impl<E: Into<ApplyError>> From<E> for StepError {
 }
 
 impl Machine<'_> {
-    fn step(&mut self, step: &Step) -> Result<StepReply, StepError> {
+    fn step(&mut self, step: &Step, previous: Option<&StepReply>) -> Result<StepReply, StepError> {
         let row = |transaction: Transaction| StepReply::Transaction(Box::new(transaction));
         Ok(match *step {
             Step::Execute { id, ref writes } => StepReply::Finished(self.execute(id, writes)?),
@@ -110,6 +110,10 @@ impl Machine<'_> {
             }
             Step::Stage { id, deadline_ms, piece, ref writes, staged_bytes_max } => {
                 self.stage(id, deadline_ms, piece, writes, staged_bytes_max)?;
+                StepReply::Done
+            }
+            Step::StageEnlisted(ref writes) => {
+                self.stage_enlisted(previous, writes.clone())?;
                 StepReply::Done
             }
             Step::Prepare { id, retention_ms, prepared_max } => {
@@ -125,6 +129,10 @@ impl Machine<'_> {
             }
             Step::Complete(id) => {
                 self.complete(id)?;
+                StepReply::Done
+            }
+            Step::CompleteLocal(id) => {
+                self.complete_local(id)?;
                 StepReply::Done
             }
             Step::CheckStaged(ref targets) => {

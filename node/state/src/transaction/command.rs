@@ -264,6 +264,15 @@ pub enum Step {
         #[n(2)]
         ids_max: u64,
     },
+    /// Coordinator: a [`Step::Stage`] for the transaction that the preceding [`Step::Enlist`] has
+    /// returned, which also determines `is_new_epoch`. Requires the feature level
+    /// [`MERGED_STEPS`](crate::level::FeatureLevel::MERGED_STEPS).
+    #[n(16)]
+    StageEnlisted(#[n(0)] Vec<Write>),
+    /// Coordinator: finishes and completes a decided transaction that has no part on another shard,
+    /// and otherwise changes nothing. Requires the same level as [`Step::StageEnlisted`].
+    #[n(17)]
+    CompleteLocal(#[n(0)] TransactionId),
 }
 
 /// The highest epoch that a producer is given. One more is reserved to fence it.

@@ -32,7 +32,7 @@ pub struct Refusal {
 /// The result of one [`Step`](crate::transaction::Step).
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum StepReply {
-    /// The reply to `Stage`, `CommitWithEvents`, `Complete`, `CheckStaged` and `FinishEarlier`.
+    /// The reply to the steps that return nothing.
     #[n(0)]
     Done,
     /// The reply to `Begin`, `Enlist`, `Prepare` and `Decide`: the row after the step.

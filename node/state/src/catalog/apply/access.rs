@@ -282,7 +282,7 @@ pub(super) fn check_count(resource: &str, count: usize, max: usize) -> Result<()
     Err(AccessRejection::Limit { resource: resource.to_owned(), max }.into())
 }
 
-fn already_exists(resource: &str, name: &str) -> Rejection {
+pub(super) fn already_exists(resource: &str, name: &str) -> Rejection {
     AccessRejection::Exists { resource: resource.to_owned(), name: name.to_owned() }.into()
 }
 

@@ -15,6 +15,18 @@ pub(super) fn apply(
     alter: &AlterTopic,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
+    let (reply, topic) = plan(catalog, alter)?;
+    if let Some(topic) = topic {
+        catalog.put_topic(topic, batch);
+    }
+    Ok(reply)
+}
+
+/// Validates a change. Returns the reply, and the topic unless it stays the same.
+pub(super) fn plan(
+    catalog: &Catalog,
+    alter: &AlterTopic,
+) -> Result<(Reply, Option<Topic>), Rejection> {
     let level = catalog.require_cluster()?.feature_level;
     let existing = catalog.active_topic(alter.topic)?;
     let current = existing.settings_version;
@@ -44,16 +56,14 @@ pub(super) fn apply(
     };
     check_subject(catalog, schema_subject(&overrides, queue.as_deref()))?;
     if alter.validate_only {
-        return Ok(Reply::Valid);
+        return Ok((Reply::Valid, None));
     }
     if overrides == existing.overrides && queue == existing.queue {
-        return Ok(altered_reply(existing));
+        return Ok((altered_reply(existing), None));
     }
     let settings_version = current + 1;
     let topic = Topic { overrides, settings_version, queue, ..existing.clone() };
-    let reply = altered_reply(&topic);
-    catalog.put_topic(topic, batch);
-    Ok(reply)
+    Ok((altered_reply(&topic), Some(topic)))
 }
 
 fn altered_reply(topic: &Topic) -> Reply {

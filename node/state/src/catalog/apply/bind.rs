@@ -15,14 +15,9 @@ use crate::filter::{FILTER_BYTES_MAX, FilterText};
 use crate::rejection::{ExchangeRejection, Rejection, StoreOperation};
 use crate::stamp::Stamp;
 
-pub(super) fn bind(
-    catalog: &mut Catalog,
-    stamp: Stamp,
-    bind: &Bind,
-    batch: &mut WriteBatch,
-) -> Result<Reply, Rejection> {
-    let cluster = catalog.require_cluster()?;
-    let (limits, level) = (cluster.limits, cluster.feature_level);
+/// Validates a binding, and returns its normalized route.
+pub(super) fn check(catalog: &Catalog, bind: &Bind) -> Result<Route, Rejection> {
+    let level = catalog.require_cluster()?.feature_level;
     let Bind { route, filter, labels } = bind;
     check_labels(labels)?;
     let route = normalize_route(catalog, route)?;
@@ -43,6 +38,18 @@ pub(super) fn bind(
         Destination::Suspended(name) => validate_queue_name(name)?,
     }
     check_filter(&route, filter.as_ref(), level)?;
+    Ok(route)
+}
+
+pub(super) fn bind(
+    catalog: &mut Catalog,
+    stamp: Stamp,
+    bind: &Bind,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    let cluster = catalog.require_cluster()?;
+    let (limits, level) = (cluster.limits, cluster.feature_level);
+    let (route, Bind { filter, labels, .. }) = (check(catalog, bind)?, bind);
     if let Some(existing) = catalog.routes.binding_of(&route) {
         if existing.filter == *filter {
             if !labels.is_empty() && existing.labels != *labels {

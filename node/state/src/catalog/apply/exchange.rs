@@ -16,14 +16,9 @@ use crate::name::check_text;
 use crate::rejection::{ExchangeRejection, Rejection};
 use crate::stamp::Stamp;
 
-pub(super) fn create(
-    catalog: &mut Catalog,
-    stamp: Stamp,
-    create: &CreateExchange,
-    batch: &mut WriteBatch,
-) -> Result<Reply, Rejection> {
-    let cluster = catalog.require_cluster()?;
-    let (limits, level) = (cluster.limits, cluster.feature_level);
+/// Validates a declaration, and returns whether an equivalent exchange exists.
+pub(super) fn exists(catalog: &Catalog, create: &CreateExchange) -> Result<bool, Rejection> {
+    let level = catalog.require_cluster()?.feature_level;
     let CreateExchange { name, kind, alternate, labels, .. } = create;
     check_name(name, level)?;
     check_alternate(name, alternate.as_deref(), level)?;
@@ -31,11 +26,20 @@ pub(super) fn create(
     if let ExchangeKind::ConsistentHash { header: Some(header) } = kind {
         check_text("hash header", header)?;
     }
-    if let Some(existing) = catalog.routes.exchange(name) {
-        check_equivalent(existing, create)?;
+    let Some(existing) = catalog.routes.exchange(name) else { return Ok(false) };
+    check_equivalent(existing, create).map(|()| true)
+}
+
+pub(super) fn create(
+    catalog: &mut Catalog,
+    stamp: Stamp,
+    create: &CreateExchange,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    if exists(catalog, create)? {
         return Ok(Reply::RoutingUpdated { changed: false, unbound: 0 });
     }
-    let max = limits.exchanges_max.unwrap_or(EXCHANGES_MAX);
+    let max = catalog.require_cluster()?.limits.exchanges_max.unwrap_or(EXCHANGES_MAX);
     check_limit("exchanges", "exchanges_max", catalog.routes.exchanges_count(), max)?;
     catalog.put_exchange(create.clone().into_exchange(stamp.time_ms), batch);
     Ok(Reply::RoutingUpdated { changed: true, unbound: 0 })
@@ -46,6 +50,19 @@ pub(super) fn alter(
     alter: &AlterExchange,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
+    let exchange = altered(catalog, alter)?;
+    let changed = exchange.is_some();
+    if let Some(exchange) = exchange {
+        catalog.put_exchange(exchange, batch);
+    }
+    Ok(Reply::RoutingUpdated { changed, unbound: 0 })
+}
+
+/// Validates a change, and returns the exchange unless it stays the same.
+pub(super) fn altered(
+    catalog: &Catalog,
+    alter: &AlterExchange,
+) -> Result<Option<Exchange>, Rejection> {
     let level = catalog.require_cluster()?.feature_level;
     let AlterExchange { name, alternate, labels } = alter.clone();
     check_name_or_built_in(&name, level)?;
@@ -53,11 +70,7 @@ pub(super) fn alter(
     check_labels(&labels)?;
     let existing = find_exchange(catalog, &name)?;
     let exchange = Exchange { alternate, labels, ..Exchange::clone(&existing) };
-    let changed = exchange != *existing;
-    if changed {
-        catalog.put_exchange(exchange, batch);
-    }
-    Ok(Reply::RoutingUpdated { changed, unbound: 0 })
+    Ok((exchange != *existing).then_some(exchange))
 }
 
 pub(super) fn label(

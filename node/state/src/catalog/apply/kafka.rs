@@ -47,6 +47,15 @@ pub(super) fn apply(
     Ok(Reply::Done)
 }
 
+pub(super) fn missing_acls<'a>(catalog: &Catalog, acls: &'a [Acl]) -> BTreeSet<&'a Acl> {
+    let mut missing: BTreeSet<&Acl> = acls.iter().collect();
+    let rows = catalog.access().rules().filter(|row| row.acl.is_some());
+    for existing in rows.flat_map(|row| row.acls()) {
+        missing.remove(&existing);
+    }
+    missing
+}
+
 fn create_acls(
     catalog: &mut Catalog,
     stamp: Stamp,
@@ -54,10 +63,7 @@ fn create_acls(
     batch: &mut WriteBatch,
 ) -> Result<(), Rejection> {
     let access = catalog.access();
-    let mut new: BTreeSet<&Acl> = acls.iter().collect();
-    for existing in access.rules().filter(|row| row.acl.is_some()).flat_map(|row| row.acls()) {
-        new.remove(&existing);
-    }
+    let new = missing_acls(catalog, acls);
     let Some(others) = new.len().checked_sub(1) else { return Ok(()) };
     check_count("rules", access.rules.len() + others, RULES_MAX)?;
     for acl in new {

@@ -167,6 +167,25 @@ proptest! {
         prop_assert_eq!(one.hash(), other.hash());
     }
 
+    #[test]
+    fn a_repeated_declaration_is_recognized(commands in prop::collection::vec(command(), 1..60)) {
+        let (mut shard, _) = run(&[init()], |_| {});
+        for command in &commands {
+            let declares = matches!(
+                command,
+                Command::Bind(_)
+                    | Command::CreateExchange(_)
+                    | Command::CreateTopic(_)
+                    | Command::AlterTopic(_)
+                    | Command::CreateSubscription(_)
+            );
+            if shard.apply(command).is_ok() && declares {
+                let predicted = shard.catalog.outcome_of_repeat(command);
+                prop_assert_eq!(predicted, Some(shard.apply(command)));
+            }
+        }
+    }
+
     /// The catalog accepts every shard move that the planner proposes, and the planner eventually
     /// proposes no more.
     #[test]

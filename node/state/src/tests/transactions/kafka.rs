@@ -71,6 +71,24 @@ fn not_open() -> Refused {
 }
 
 #[test]
+fn only_a_decided_transaction_without_other_shards_is_completed_locally() {
+    for shard in [1, 2] {
+        let (mut fixture, producer) = writing();
+        fixture.ok(Step::CompleteLocal(id(1)));
+        let mut added = enlist(NAME, producer, None);
+        let Step::Enlist { participants, .. } = &mut added else { panic!() };
+        participants.push(participant(shard, true, false));
+        let stage = Step::StageEnlisted(vec![offset(1, 43)]);
+        assert!(fixture.apply(vec![stage.clone()]).refusal.is_some());
+        let commit = end(NAME, producer, Commit, false);
+        let steps = vec![added, stage, commit.clone(), Step::CompleteLocal(id(1))];
+        assert_eq!(fixture.apply(steps).refusal, None);
+        let StepReply::Producer { unfinished, .. } = fixture.ok(commit) else { panic!() };
+        assert_eq!(unfinished.is_some(), shard == 2);
+    }
+}
+
+#[test]
 fn a_repeated_end_succeeds_and_the_opposite_one_is_refused() {
     for raises_epoch in [false, true] {
         for (first, opposite) in [(Commit, Abort), (Abort, Commit)] {

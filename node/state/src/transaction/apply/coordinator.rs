@@ -9,7 +9,8 @@ use crate::partition::events::{self, AppendEvents};
 use crate::rejection::{Rejection, TransactionLimit, TransactionRejection};
 use crate::transaction::rows::bucket_of;
 use crate::transaction::{
-    Decider, Decision, Origin, Participant, RETRY_WINDOW_MS, State, Transaction, TransactionId,
+    Decider, Decision, Origin, Participant, Phase, RETRY_WINDOW_MS, State, Transaction,
+    TransactionId,
 };
 
 impl Machine<'_> {
@@ -169,6 +170,13 @@ impl Machine<'_> {
         let kept_ms = transaction.retention_ms.unwrap_or(0).max(RETRY_WINDOW_MS);
         let expires_ms = self.now_ms().saturating_add(kept_ms).max(transaction.deadline_ms);
         Ok(self.schedule_expiry(&keys::transaction(self.space, id.0), expires_ms)?)
+    }
+
+    pub(super) fn complete_local(&mut self, id: TransactionId) -> Result<(), ApplyError> {
+        let Some(row) = self.transaction(id)?.filter(Transaction::is_local) else { return Ok(()) };
+        let State::Decided(decision) = row.state else { return Ok(()) };
+        self.finish(id, row.deadline_ms, decision, Phase::All)?;
+        self.complete(id)
     }
 
     /// Aborts an open transaction whose deadline has passed. Returns whether it did.

@@ -14,8 +14,8 @@ use crate::partition::transaction as partition;
 use crate::rejection::{Rejection, TransactionLimit, TransactionRejection};
 use crate::transaction::part::{Part, StagedWrite};
 use crate::transaction::{
-    Decision, PARTITIONS_MAX, Phase, RETRY_WINDOW_MS, TransactionId, UnitRef, WRITES_MAX, Write,
-    WriteResult,
+    Decision, PARTITIONS_MAX, Phase, RETRY_WINDOW_MS, StepReply, TransactionId, UnitRef,
+    WRITES_MAX, Write, WriteResult,
 };
 
 impl Machine<'_> {
@@ -63,6 +63,22 @@ impl Machine<'_> {
         }
         self.put(row_key, &part);
         Ok(())
+    }
+
+    pub(super) fn stage_enlisted(
+        &mut self,
+        enlisted: Option<&StepReply>,
+        mut writes: Vec<Write>,
+    ) -> Result<(), StepError> {
+        let Some(StepReply::Transaction(row)) = enlisted else {
+            return Err(Rejection::invalid("the preceding step", "missing", "Enlist").into());
+        };
+        for write in &mut writes {
+            if let Write::Open { is_new_epoch, .. } = write {
+                *is_new_epoch = row.is_new_epoch();
+            }
+        }
+        self.stage(row.id, row.deadline_ms, None, &writes, None)
     }
 
     pub(super) fn finish(
