@@ -96,7 +96,7 @@ impl Files {
         let last = ids.last().copied().unwrap_or_default();
         let mut found = Vec::with_capacity(ids.len());
         for id in ids {
-            found.extend(recovery::recover(&directory, id)?);
+            found.extend(recovery::recover(&directory, id, journaled)?);
         }
         let table = SegmentTable::new(found, options.open_files_max);
         let mut writer = Writer::new(last);
@@ -193,11 +193,14 @@ impl Files {
         let file = is_paced.then(open).flatten();
         // Make the newest segment file durable before removing this one. If a crash lost both, the
         // removed segment's id could be reused.
+        // A concurrent sync must not return before this one has finished.
+        let syncing = self.syncing.lock().expect("lock is not poisoned");
         let removed = if self.writer().take_directory_dirty() {
             self.directory.sync().map_err(|error| self.poison_with(error))
         } else {
             Ok(())
         };
+        drop(syncing);
         if let Err(error) = removed.and_then(|()| self.directory.remove(id)) {
             self.table.reinsert(id, segment);
             return Err(error);

@@ -46,7 +46,9 @@ pub fn read(view: &dyn View) -> Result<Vec<AppendedPayload>, Error> {
     // A scan cannot pass a damaged block, so the rows after one are read from the other end.
     for order in [Order::Forward, Order::Reverse] {
         loop {
-            let row = match view.scan(Family::Log, range.clone(), order, ScanLimit::rows(1)) {
+            let scan = || view.scan(Family::Log, range.clone(), order, ScanLimit::rows(1));
+            // A read error may be transient, and the copies are deleted after this start.
+            let row = match scan().or_else(|_| scan()).or_else(|_| scan()) {
                 Err(error) if error.is_corrupt() => {
                     tracing::error!(%error, "failed to read journaled payloads");
                     None

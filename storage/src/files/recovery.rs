@@ -15,7 +15,7 @@ use rustix::io::Errno;
 use super::directory::{self, Directory};
 use super::format::{self, FILE_HEADER_BYTES, FRAME_HEADER_BYTES};
 use super::positional_io;
-use crate::error::Error;
+use crate::error::{Error, UNREADABLE_ERRNOS};
 use crate::id::SegmentId;
 use crate::journaled::AppendedPayload;
 
@@ -54,8 +54,9 @@ fn restore_segment(
     id: SegmentId,
     payloads: &[AppendedPayload],
 ) -> io::Result<()> {
-    let file = File::options().write(true).create(true).truncate(false).open(directory.path(id))?;
-    file.write_all_at(&format::file_header(id, directory.key()), 0)?;
+    let opened = File::options().write(true).create(true).truncate(false).open(directory.path(id));
+    let Some(file) = unless_damaged(id, opened)? else { return Ok(()) };
+    unless_damaged(id, file.write_all_at(&format::file_header(id, directory.key()), 0))?;
     let cipher = directory.key().map(|key| PayloadCipher::new(key, id.0));
     let mut frame = Vec::new();
     for AppendedPayload { location, shard, bytes } in payloads {
@@ -66,14 +67,39 @@ fn restore_segment(
             frame.extend(format::frame_header(location, *shard));
             frame.extend_from_slice(bytes);
         }
-        file.write_all_at(&frame, location.offset.into())?;
+        unless_damaged(id, file.write_all_at(&frame, location.offset.into()))?;
     }
     file.sync_data()
 }
 
+/// A write of part of a page reads it first. A bad sector there must not prevent every start: its
+/// payload is repaired like any other damaged one.
+fn unless_damaged<T>(segment: SegmentId, result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error)
+            if Errno::from_io_error(&error).is_some_and(|it| UNREADABLE_ERRNOS.contains(&it)) =>
+        {
+            tracing::error!(%segment, %error, "failed to restore a journaled payload");
+            Ok(None)
+        }
+        other => other.map(Some),
+    }
+}
+
 /// Inspects and trims a segment. Returns `None` if it held no payloads and was removed.
-pub fn recover(directory: &Directory, id: SegmentId) -> Result<Option<RecoveredSegment>, Error> {
-    match inspect(directory, id) {
+pub fn recover(
+    directory: &Directory,
+    id: SegmentId,
+    journaled: &[AppendedPayload],
+) -> Result<Option<RecoveredSegment>, Error> {
+    // A restored frame can follow a lost one, and end in zeros that are stored as a hole.
+    let count = journaled.partition_point(|it| it.location.segment <= id);
+    let last = journaled[..count].last().filter(|it| it.location.segment == id);
+    let restored = last.map_or(0, |it| {
+        u64::from(it.location.offset)
+            + format::frame_bytes(it.bytes.len(), directory.is_encrypted())
+    });
+    match inspect(directory, id, restored) {
         // Keep the segment: the read error may be transient, and later reads verify their own
         // checksums.
         Err(error) if error.is_unreadable() => {
@@ -85,7 +111,11 @@ pub fn recover(directory: &Directory, id: SegmentId) -> Result<Option<RecoveredS
     }
 }
 
-fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<RecoveredSegment>, Error> {
+fn inspect(
+    directory: &Directory,
+    id: SegmentId,
+    restored: u64,
+) -> Result<Option<RecoveredSegment>, Error> {
     let path = directory.path(id);
     let error = |e| Error::unreadable(path.display().to_string(), e);
     let file = File::options().read(true).write(true).open(&path).map_err(error)?;
@@ -101,7 +131,7 @@ fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<RecoveredSegme
         return Ok(Some(RecoveredSegment { id, bytes: length, corruption: Some(why) }));
     }
     let used = match used_end(&file, id, written, length) {
-        Ok(used) => used,
+        Ok(used) => used.max(restored.min(length)),
         Err(errno) => {
             tracing::error!(file = %path.display(), %errno, "failed to read segment to its end");
             return Ok(Some(RecoveredSegment { id, bytes: length, corruption: None }));

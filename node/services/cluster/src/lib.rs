@@ -336,8 +336,10 @@ impl Cluster {
         up.retain(|node, _| self.0.raft.reachable(*node));
         let is_up = |node| node == self.0.node || up.contains_key(&node);
         self.0.raft.throttle_copies(self.with_catalog(|it| it.copy_throttle(self.0.node, is_up)));
+        // Read the level first, so that older releases refuse a directory with journaled payloads.
+        let may_journal = self.0.shards.supports(FeatureLevel::JOURNALED_PAYLOADS);
         self.record_feature_level().await;
-        if self.0.shards.supports(FeatureLevel::JOURNALED_PAYLOADS) {
+        if may_journal {
             self.0.raft.allow_payload_journal();
         }
         self.update_peers(peers);
