@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 /// Maximum credit of a consumer, and maximum number of its unsettled messages.
 pub const CREDIT_MAX: u32 = 10_000;
-/// Maximum number of messages per receive.
+/// Maximum number of messages per receive, unless the queue has a deep backlog.
 pub const RECEIVE_MESSAGES_MAX: u32 = 256;
 /// Maximum number of in-flight settle calls.
 pub const SETTLE_CALLS_MAX: usize = 256;
@@ -272,7 +272,8 @@ impl<Q: QueueOperations> Consumer<Q> {
     /// Starts a request for more messages, unless the consumer has no credit or too many unsettled
     /// messages.
     fn receive(&self) -> Option<ReceiveFuture> {
-        let max = self.credit.min(RECEIVE_MESSAGES_MAX).min(self.capacity());
+        let wanted = self.credit.min(self.capacity());
+        let max = wanted.min(RECEIVE_MESSAGES_MAX);
         if max == 0 {
             return None;
         }
@@ -280,6 +281,8 @@ impl<Q: QueueOperations> Consumer<Q> {
         let receive = Receive {
             queue: queue.clone(),
             max,
+            read_ahead: wanted - max,
+            is_pipelined: true,
             lease_ms: self.lease_ms,
             wait_ms: staggered_wait_ms(id, WAIT_MS_MAX),
             consumer: id.clone(),

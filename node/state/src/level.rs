@@ -205,6 +205,8 @@ impl FeatureLevel {
     pub const JOURNALED_PAYLOADS: Self = Self(10);
     /// The feature level from which a Kafka request takes one commit on its coordinator's shard.
     pub const MERGED_STEPS: Self = Self(10);
+    /// The feature level from which a consumer can have several lease commands in flight.
+    pub const PIPELINED_LEASES: Self = Self(10);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(10);
 }

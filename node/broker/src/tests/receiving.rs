@@ -1,12 +1,16 @@
 //! Receiving from queues: size limits, release of undelivered messages, dispatch and shutdown.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
+use kontiki_storage::memory::Device;
+use tokio::time::{Instant, sleep};
 
 use super::node::{TestNode, eventually, node, node_with};
-use crate::queues::{Action, Create, Message, NewMessage, Receive, Send, Settle};
+use crate::queues::{Action, Attachment, Create, Message, NewMessage, Receive, Send, Settle};
 use crate::{Code, Error, Options};
 
 const RELEASE: Action = Action::Release { delay_ms: None, failed: false };
@@ -54,7 +58,7 @@ impl TestNode {
     async fn wait_available(&self, available: u64) {
         let polling = async {
             while self.available_q().await != available {
-                tokio::time::sleep(Duration::from_millis(5)).await;
+                sleep(Duration::from_millis(5)).await;
             }
         };
         tokio::time::timeout(Duration::from_secs(20), polling)
@@ -189,7 +193,7 @@ async fn a_dispatcher_with_nothing_to_deliver_goes_idle() {
         let commands = node.commands() - before;
         assert!(commands < 8, "{commands} useless commands: {settings:?}");
         let (next, released) = tokio::join!(node.receive_q(1, 1_500), async {
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            sleep(Duration::from_millis(200)).await;
             node.release(&first[0]).await
         });
         released.expect("release succeeds");
@@ -229,11 +233,11 @@ async fn the_heartbeat_interval_is_shorter_than_the_consumer_timeout() {
     node.create_q(&[("auto_delete", "true"), ("consumer_timeout_ms", "600")]).await;
     assert_eq!(node.session.heartbeat_interval("q"), Duration::from_millis(200));
     assert_eq!(node.session.heartbeat_interval("unknown"), Duration::from_secs(5));
-    let consumer = crate::queues::Attachment::new("q", "c", 0, false);
-    let until = tokio::time::Instant::now() + Duration::from_secs(3);
-    while tokio::time::Instant::now() < until {
+    let consumer = Attachment::new("q", "c", 0, false);
+    let until = Instant::now() + Duration::from_secs(3);
+    while Instant::now() < until {
         node.session.consumer_heartbeat(&consumer).await.expect("heartbeat succeeds");
-        tokio::time::sleep(node.session.heartbeat_interval("q")).await;
+        sleep(node.session.heartbeat_interval("q")).await;
     }
     assert!(node.broker.services.queues.queue("q").is_ok(), "heartbeats keep the queue");
 }
@@ -311,7 +315,7 @@ async fn overload(work: Duration) -> (u64, Duration) {
     let node = node().await;
     node.create_q(&[]).await;
     node.send_q(vec![sized(1); 6_500]).await;
-    let started = tokio::time::Instant::now();
+    let started = Instant::now();
     node.send_q(vec![sized(1); 500]).await;
     let undelayed = started.elapsed() * 40;
     let consume_once = async || {
@@ -321,7 +325,7 @@ async fn overload(work: Duration) -> (u64, Duration) {
         let settlements = messages.into_iter().map(settle).collect();
         node.session.settle("q", settlements).await.expect("settled");
         if !work.is_zero() {
-            tokio::time::sleep(work).await;
+            sleep(work).await;
         }
     };
     for _ in 0..15 {
@@ -333,7 +337,7 @@ async fn overload(work: Duration) -> (u64, Duration) {
         }
     };
     let send = async {
-        let (started, mut largest) = (tokio::time::Instant::now(), 0_u64);
+        let (started, mut largest) = (Instant::now(), 0_u64);
         for _ in 0..40 {
             node.send_q(vec![sized(1); 500]).await;
             largest = largest.max(node.available_q().await);
@@ -354,4 +358,94 @@ async fn sends_yield_to_a_waiting_consumer_but_not_to_a_slow_one() {
     let (backlog, delay) = overload(Duration::from_millis(5)).await;
     assert_eq!(delay, Duration::ZERO);
     assert!(backlog >= 17_000, "a backlog of {backlog}");
+}
+
+const SLOW_SYNC: Duration = Duration::from_millis(40);
+
+impl TestNode {
+    /// Starts a node with slow syncs, the queue `q` and a connected consumer.
+    async fn slow(options: Options) -> (Self, Arc<Attachment>) {
+        let node = node_with(options).await;
+        node.create_q(&[]).await;
+        let consumer = node.connect("c", false).await.expect("attached");
+        node.disk.faults().set_sync_delay(Device::Rows, SLOW_SYNC);
+        (node, consumer)
+    }
+
+    /// Sends 12 messages of `bytes`, `bytes + 1`, and so on, several per sync. Returns when each
+    /// was confirmed.
+    async fn send_steadily(&self, bytes: usize) -> Vec<Instant> {
+        let send = async |number: u32| {
+            sleep(SLOW_SYNC * (number + 1) * 3 / 10).await;
+            self.send_q(vec![sized(bytes + number as usize)]).await;
+            Instant::now()
+        };
+        join_all((0..12).map(send)).await
+    }
+
+    /// Receives those messages, with a pause after the first response. Returns when each arrived.
+    async fn receive_pipelined(
+        &self,
+        consumer: &Arc<Attachment>,
+        bytes: usize,
+        pause: impl Future<Output = ()>,
+    ) -> Vec<Instant> {
+        let (mut times, mut pause) = (Vec::new(), Some(pause));
+        while times.len() < 12 {
+            let receive = Receive {
+                queue: "q".to_owned(),
+                max: 100,
+                wait_ms: 1_000,
+                consumer: consumer.id.clone(),
+                attachment: Some(Arc::clone(consumer)),
+                is_pipelined: true,
+                ..Receive::default()
+            };
+            for message in self.session.receive(receive).await.expect("received") {
+                assert_eq!((message.body.len(), message.acquired), (bytes + times.len(), 1));
+                times.push(Instant::now());
+            }
+            if let Some(pause) = pause.take() {
+                pause.await;
+            }
+        }
+        times
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn overlapping_sends_are_each_leased_by_their_own_commit() {
+    let (node, consumer) = TestNode::slow(Options::default()).await;
+    let streamed = tokio::join!(
+        node.send_steadily(1),
+        Box::pin(node.receive_pipelined(&consumer, 1, async {}))
+    );
+    let poll = async |_| {
+        assert_eq!(node.receive_q(1, 5_000).await.expect("received").len(), 1);
+        Instant::now()
+    };
+    let polled = tokio::join!(node.send_steadily(1), join_all((0..12).map(poll)));
+    for (confirmed, received) in [streamed, polled] {
+        let late = confirmed.iter().zip(received).filter(|(at, it)| *it > **at + SLOW_SYNC / 2);
+        assert_eq!(late.count(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_leases_of_a_consumer_that_stops_receiving_return_in_order_without_an_attempt() {
+    let (node, consumer) = TestNode::slow(Options::default()).await;
+    let pause = async {
+        sleep(SLOW_SYNC * 2).await;
+        assert!(node.session.describe_queue("q").await.expect("the queue exists").leased > 1);
+        sleep(SLOW_SYNC * 10).await;
+        assert_eq!(node.available_q().await, 11);
+    };
+    tokio::join!(node.send_steadily(1), Box::pin(node.receive_pipelined(&consumer, 1, pause)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_leases_do_not_overtake_a_full_response() {
+    let (node, consumer) = TestNode::slow(small_responses()).await;
+    let receiving = Box::pin(node.receive_pipelined(&consumer, 3_000, async {}));
+    tokio::join!(node.send_steadily(3_000), receiving);
 }

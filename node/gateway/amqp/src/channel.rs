@@ -163,7 +163,7 @@ impl Channel {
     fn is_idle(&self) -> bool {
         self.publishing.len() == 0
             && self.unacked.settler.is_idle()
-            && self.consumers.read_ahead_deadline().is_none()
+            && !self.consumers.has_read_ahead()
     }
 
     fn is_runnable(&self, command: &Command) -> bool {

@@ -1,6 +1,7 @@
 //! Serves receive requests in batches. On the leader, one task per queue leases messages for all
 //! waiting requests in a single Raft command. While the queue is empty, that command is kept in
-//! [`prepared`](super::prepared) and proposed together with the next send.
+//! [`prepared`](super::prepared) and proposed together with the next send. Several commands can be
+//! in flight; see `pipeline`.
 //!
 //! Receives are served by consumer priority, and in arrival order within a priority, or
 //! round-robin (see `rotation`) if they report their consumer's credit. The `plan` module
@@ -12,6 +13,7 @@
 mod batch;
 mod demand;
 mod idle;
+mod pipeline;
 mod plan;
 mod rotation;
 mod sweep;
@@ -21,23 +23,22 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use kontiki_raft::{Applied, ProposeError, Shard};
+use kontiki_raft::Shard;
 use kontiki_shards::{Code, Error, Kind, PartitionWatch, QuorumShortfall};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::read as partitions;
-use kontiki_state::queue::{
-    Acquire, Command, Grant, QueueSettings, QueueState, Reply, read as rows,
-};
-use kontiki_state::shard::{self, decode_outcome};
+use kontiki_state::queue::{Grant, QueueSettings, QueueState, read as rows};
 use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::demand::Credits;
 use self::idle::WakeEvent;
-use self::rotation::{Rotation, interleave};
+use self::pipeline::InFlight;
+use self::rotation::Rotation;
 use self::sweep::SweepSchedule;
-use crate::consumers::{ConsumerTracker, DeliveryPlan};
+use crate::consumers::ConsumerTracker;
+use crate::consumers::change::detached_error;
 use crate::leased::LeaseGuard;
 use crate::pacing::Pace;
 use crate::prepared::PreparedSlot;
@@ -119,6 +120,10 @@ impl Queues {
             queue,
             waiters,
             waiting: VecDeque::new(),
+            in_flight: InFlight::default(),
+            response_max: usize::MAX,
+            has_refills: false,
+            is_serial: false,
             schedule: SweepSchedule::default(),
             empty_at: None,
             blocked: false,
@@ -145,7 +150,16 @@ struct Dispatcher {
     replica: Shard,
     queue: PartitionId,
     waiters: mpsc::Receiver<ReceiveWaiter>,
+    /// Ordered by priority and turn. Includes the receives that commands in flight serve.
     waiting: VecDeque<ReceiveWaiter>,
+    in_flight: InFlight,
+    /// The number of messages that safely fit in the response to a pipelined receive.
+    response_max: usize,
+    /// Whether a receive that only reads ahead has arrived since the last command was built.
+    has_refills: bool,
+    /// Whether the last receive with a credit was not pipelined. Its consumer would miss its turns
+    /// while its command is in flight.
+    is_serial: bool,
     schedule: SweepSchedule,
     /// The queue's state when it was last found to have no message to lease. Leasing is tried again
     /// only after the state changes.
@@ -173,13 +187,6 @@ struct Dispatcher {
     opened: Instant,
 }
 
-/// The contents of one command that leases messages for several receive requests. `indexes` are the
-/// positions of those requests in the waiting list.
-struct LeaseBatch {
-    indexes: Vec<usize>,
-    wanted: Vec<Acquire>,
-}
-
 /// A queue's state as read from storage.
 struct QueueSnapshot {
     settings: Option<Arc<QueueSettings>>,
@@ -192,11 +199,28 @@ impl Dispatcher {
     async fn run(mut self) {
         let watch = self.queues.node.hub.watch(vec![self.queue]);
         while self.wait_for_receives().await {
-            if self.queues.node.is_stopping() {
+            let role = self.replica.role();
+            let shortfall = self.queues.node.router.shortfall(self.replica.id());
+            let is_stopping = self.queues.node.is_stopping();
+            if !self.in_flight.is_empty() {
+                let is_steady = role.leads && role.term == self.term && shortfall.is_none();
+                if !is_steady || is_stopping || self.in_flight.is_full() {
+                    self.in_flight.completion().await;
+                    continue;
+                }
+                if !self.waiting.iter().any(ReceiveWaiter::is_open) {
+                    tokio::select! {
+                        biased;
+                        () = self.in_flight.completion() => {}
+                        Some(waiter) = self.waiters.recv() => self.admit(waiter),
+                    }
+                    continue;
+                }
+            }
+            if is_stopping {
                 self.fail_all(&Error::stopping());
                 continue;
             }
-            let role = self.replica.role();
             if !role.leads {
                 let leader = role.leader.map(|replica| replica.node());
                 let resource = format!("shard {}", self.replica.id());
@@ -207,34 +231,13 @@ impl Dispatcher {
                 return;
             }
             self.set_term(role.term);
-            if let Some(missing) = self.queues.node.router.shortfall(self.replica.id()) {
+            if let Some(missing) = shortfall {
                 self.wait_for_quorum(&watch, &missing).await;
                 continue;
             }
             match self.read_queue() {
-                Ok(Some(snapshot)) => {
-                    let mut plan = self.plan(snapshot.settings.as_deref(), &snapshot.state);
-                    self.report_demand(&mut plan, &snapshot).await;
-                    let same = self.empty_at.as_ref() == Some(&snapshot.state);
-                    self.blocked = !self.waiting.iter().any(|waiter| self.may_serve(waiter, &plan))
-                        || self.rotation.deadline().is_some()
-                            && self.lease_batch(&plan, &snapshot).indexes.is_empty();
-                    if self.waiting.is_empty() {
-                        continue;
-                    }
-                    if snapshot.state.counts().available == 0 || same || self.blocked {
-                        if !self.blocked {
-                            // Remember that the queue is empty, and try to lease again only once it
-                            // changes.
-                            self.empty_at = Some(snapshot.state.clone());
-                        } else if !same {
-                            self.empty_at = None;
-                        }
-                        self.idle(&watch, &plan, snapshot).await;
-                    } else {
-                        self.acquire(&plan, snapshot).await;
-                    }
-                }
+                Ok(Some(snapshot)) => self.dispatch(&watch, snapshot).await,
+                _ if !self.in_flight.is_empty() => self.in_flight.completion().await,
                 Ok(None) => {
                     // The queue's creation has not been applied on its shard yet, so keep waiting.
                     let until = Instant::now() + POLL_INTERVAL;
@@ -249,6 +252,53 @@ impl Dispatcher {
                 }
                 Err(error) => self.fail_all(&error),
             }
+        }
+    }
+
+    /// Submits the next lease command, or waits until one may be useful.
+    async fn dispatch(&mut self, watch: &PartitionWatch, snapshot: QueueSnapshot) {
+        let mut plan = self.plan(snapshot.settings.as_deref(), &snapshot.state);
+        let unclaimed = self.unclaimed(&snapshot);
+        // Each of these rules depends on the result of the previous command.
+        let is_serial = self.is_serial
+            || self.prioritized
+            || plan.at_most.is_some()
+            || self.is_single_active
+                && (plan.only.is_none() || !snapshot.state.consumers.is_stored)
+            || snapshot.settings.as_ref().is_some_and(|settings| settings.exempts_demand());
+        if !self.in_flight.is_empty() && (is_serial || unclaimed > 0 && self.in_flight.was_short) {
+            return self.in_flight.completion().await;
+        }
+        self.report_demand(&mut plan, &snapshot).await;
+        let is_empty = snapshot.state.counts().available == 0;
+        self.empty_at.take_if(|state| *state != snapshot.state);
+        self.blocked = false;
+        let has_messages = unclaimed > 0 && self.empty_at.is_none();
+        if self.waiting.is_empty() {
+            return;
+        }
+        if has_messages && let Some(until) = self.in_flight.gathers_until() {
+            // Either event ends the pause.
+            let _ = tokio::time::timeout_at(until, self.in_flight.completion()).await;
+            return;
+        }
+        // Only `apply` knows which receives can take the available messages of an ordered queue.
+        let is_ordered = self.is_fifo || self.is_single_active;
+        let is_limited = !is_serial
+            && (unclaimed == 0 || has_messages && !is_ordered)
+            && self.queues.node.supports(FeatureLevel::PIPELINED_LEASES);
+        let response_max = self.lease_limit(&snapshot).div_ceil(3) as usize;
+        self.response_max = if is_serial { usize::MAX } else { response_max };
+        let command = self.lease_batch(&plan, &snapshot, is_limited);
+        self.blocked = command.requests.is_empty();
+        if has_messages && !self.blocked {
+            self.acquire(command, snapshot);
+            self.end_refills();
+        } else if !self.end_refills() {
+            if is_empty && !self.blocked {
+                self.empty_at = Some(snapshot.state.clone());
+            }
+            self.idle(watch, &plan, snapshot, command).await;
         }
     }
 
@@ -270,15 +320,16 @@ impl Dispatcher {
         }
     }
 
-    /// Accepts new receives and completes expired ones. Returns true once a receive is pending, or
-    /// false after the idle timeout.
+    /// Accepts new receives and completes expired ones. Returns true once a receive or a command is
+    /// pending, or false after the idle timeout.
     async fn wait_for_receives(&mut self) -> bool {
+        self.finish_leases();
         loop {
             while let Ok(waiter) = self.waiters.try_recv() {
                 self.admit(waiter);
             }
             self.sweep();
-            if !self.waiting.is_empty() {
+            if !self.waiting.is_empty() || !self.in_flight.is_empty() {
                 return true;
             }
             self.empty_at = None;
@@ -339,9 +390,7 @@ impl Dispatcher {
         registry.record_progress(&waiter.consumer, waiter.identity.unseen_from);
         drop(registry);
         if let Err(error) = may {
-            // The caller may have gone.
-            let _ = waiter.responder.send(Err(error));
-            return;
+            return waiter.respond(Err(error));
         }
         if waiter.identity.key != 0 && waiter.identity.revision != self.checked_revision {
             self.checked_revision = None;
@@ -353,8 +402,16 @@ impl Dispatcher {
         self.credits.remove(&waiter.consumer);
         self.schedule.add(waiter.until);
         self.prioritized |= waiter.priority != 0;
-        // A receive without a wait time must not time out because earlier ones had to wait.
-        self.blocked &= !waiter.wanted.polls;
+        // A receive with a short wait time must not time out because earlier ones had to wait.
+        self.blocked &= !waiter.wanted.polls && self.in_flight.is_empty();
+        self.has_refills |= waiter.wanted.max == 0;
+        if waiter.credit.is_some() {
+            self.is_serial = !waiter.is_pipelined;
+        }
+        if waiter.continues {
+            return self.take_over(waiter);
+        }
+        waiter.progress.id = self.rotation.next_turn();
         waiter.turn = self.rotation.admit(&waiter.consumer, now);
         self.insert(waiter);
     }
@@ -371,9 +428,28 @@ impl Dispatcher {
         }
     }
 
-    /// Responds to a receive request. If the caller has stopped waiting, the leased messages are
-    /// released.
-    fn result(&mut self, waiter: ReceiveWaiter, result: Result<Vec<Grant>, Error>) {
+    /// Removes a receive from the waiting list. Those that commands serve are near its ends.
+    fn remove(&mut self, matches: impl Fn(&ReceiveWaiter) -> bool) -> Option<ReceiveWaiter> {
+        let len = self.waiting.len();
+        let mut indexes = (0..len.div_ceil(2)).flat_map(|index| [index, len - 1 - index]);
+        let index = indexes.find(|index| matches(&self.waiting[*index]))?;
+        self.waiting.remove(index)
+    }
+
+    fn guard(&self, grants: Vec<Grant>) -> LeaseGuard {
+        LeaseGuard::new(&self.queues.node, self.replica.id(), self.queue, grants)
+    }
+
+    /// Ends a receive request or a continuation. Leases that reach no caller are released.
+    fn result(&mut self, mut waiter: ReceiveWaiter, mut result: Result<Vec<Grant>, Error>) {
+        if waiter.progress.outstanding() > 0 {
+            drop(self.guard(std::mem::take(&mut waiter.progress.granted)));
+            // After another error, the receive could be repeated and overtake these leases.
+            result = result.map_err(|_| detached_error());
+        }
+        if waiter.responder.is_none() {
+            return;
+        }
         let mut registry = self.consumers.lock_term(self.term);
         let grants = result.as_deref().unwrap_or(&[]);
         if !waiter.unregistered {
@@ -384,11 +460,7 @@ impl Dispatcher {
             self.credits.record(&waiter, grants.len());
             self.rotation.record(&waiter, grants.len(), Instant::now());
         }
-        let shard = self.replica.id();
-        let leased =
-            result.map(|grants| LeaseGuard::new(&self.queues.node, shard, self.queue, grants));
-        // If the caller has gone, the `LeaseGuard` is dropped here, which releases the messages.
-        drop(waiter.responder.send(leased));
+        waiter.respond(result.map(|grants| self.guard(grants)));
     }
 
     /// Handles a change of the Raft term. The known consumers are forgotten in a new term, so the
@@ -397,7 +469,10 @@ impl Dispatcher {
         if self.term != term {
             self.term = term;
             for waiter in std::mem::take(&mut self.waiting) {
-                self.admit(waiter);
+                match waiter.responder {
+                    Some(_) => self.admit(waiter),
+                    None => self.result(waiter, Err(detached_error())),
+                }
             }
         }
     }
@@ -438,111 +513,6 @@ impl Dispatcher {
                 Err(Error { retry_after_ms: 200, ..error })
             }
         }
-    }
-
-    /// Removes and returns the receive requests that a lease command serves; the others keep their
-    /// order.
-    fn take_batched(&mut self, order: &LeaseBatch) -> Vec<ReceiveWaiter> {
-        // Remove the highest index first, so that the other indexes stay valid.
-        let indexes = order.indexes.iter().rev();
-        let mut batched: Vec<_> = indexes.filter_map(|index| self.waiting.remove(*index)).collect();
-        batched.reverse();
-        batched
-    }
-
-    /// Encodes the lease command. The receive requests must still be in the waiting list.
-    fn command(&self, order: &mut LeaseBatch) -> Bytes {
-        let named = order.indexes.iter().map(|index| &self.waiting[*index].recipient);
-        let recipients = if named.clone().any(Option::is_some) {
-            named.map(|recipient| recipient.clone().unwrap_or_default()).collect()
-        } else {
-            Vec::new()
-        };
-        let requests = std::mem::take(&mut order.wanted);
-        shard::Command::from(Command::Acquire { queue: self.queue, requests, recipients }).encode()
-    }
-
-    async fn acquire(&mut self, plan: &DeliveryPlan, snapshot: QueueSnapshot) {
-        let mut order = self.lease_batch(plan, &snapshot);
-        let command = self.command(&mut order);
-        let batched = self.take_batched(&order);
-        self.slot.clear_missed();
-        self.pace.start_lease();
-        let outcome = self.replica.submit(command, Vec::new()).await;
-        self.finish_acquire(batched, outcome, snapshot.state);
-    }
-
-    fn finish_acquire(
-        &mut self,
-        batched: Vec<ReceiveWaiter>,
-        outcome: Result<Applied, ProposeError>,
-        before: QueueState,
-    ) {
-        let shard = self.replica.id();
-        let outcome = match outcome {
-            Ok(applied) => decode_outcome(&applied.reply).map_err(Error::from),
-            Err(error) => Err(Error::propose(shard, &error)),
-        };
-        let granted = outcome.and_then(|outcome| {
-            let reply = outcome.map_err(Error::from)?;
-            let shard::Reply::Queue(Reply::Acquired(granted)) = reply else {
-                return Err(Error::internal(format!("unexpected reply to Acquire: {reply:?}")));
-            };
-            Ok(granted)
-        });
-        let leased = granted.iter().flatten().map(Vec::len).sum();
-        self.pace.finish_lease(leased, before.counts().available);
-        match granted {
-            Ok(granted) => self.distribute(batched, granted, before),
-            Err(error) => {
-                self.waiting.extend(batched);
-                self.fail_all(&error);
-            }
-        }
-    }
-
-    /// Puts receive requests back at the front of the waiting list.
-    fn requeue(&mut self, batched: Vec<ReceiveWaiter>) {
-        for waiter in batched.into_iter().rev() {
-            if waiter.credit.is_some() {
-                self.insert(waiter);
-            } else {
-                self.waiting.push_front(waiter);
-            }
-        }
-        if self.prioritized {
-            // Requests that stayed in the list may have a higher priority than the requeued ones.
-            self.waiting.make_contiguous().sort_by_key(|waiter| Reverse(waiter.priority));
-        }
-    }
-
-    /// Hands the newly leased messages to the waiting receive requests. If nothing was leased, the
-    /// next attempt waits until the queue's state differs from `before`.
-    fn distribute(
-        &mut self,
-        batched: Vec<ReceiveWaiter>,
-        mut granted: Vec<Vec<Grant>>,
-        before: QueueState,
-    ) {
-        if !self.is_fifo && !before.consumers.is_stored {
-            interleave(&batched, &mut granted);
-        }
-        let (mut done, again): (Vec<_>, Vec<_>) =
-            batched.into_iter().zip(granted).partition(|(_, grants)| !grants.is_empty());
-        let served = done.iter().map(|(waiter, _)| waiter.priority).max();
-        let has_credit = done.iter().all(|(waiter, _)| waiter.credit.is_some());
-        // Consumers that got fewer messages have the earlier turns in the next round.
-        done.sort_by_key(|(waiter, grants)| waiter.credit.map(|_| grants.len()));
-        for (waiter, grants) in done {
-            self.result(waiter, Ok(grants));
-        }
-        self.requeue(again.into_iter().map(|(waiter, _)| waiter).collect());
-        if self.prioritized
-            && let Some(priority) = served
-        {
-            self.served = Some((priority, has_credit, Instant::now() + PRIORITY_GRACE));
-        }
-        self.empty_at = served.is_none().then_some(before);
     }
 }
 

@@ -16,6 +16,8 @@ pub(crate) struct LeaseGuard {
     shard: ShardId,
     queue: PartitionId,
     grants: Vec<Grant>,
+    /// Whether later messages may be leased for the consumer's next receive.
+    pub(crate) has_more: bool,
 }
 
 impl LeaseGuard {
@@ -25,7 +27,7 @@ impl LeaseGuard {
         queue: PartitionId,
         grants: Vec<Grant>,
     ) -> Self {
-        Self { node: Arc::clone(node), shard, queue, grants }
+        Self { node: Arc::clone(node), shard, queue, grants, has_more: false }
     }
 
     pub(crate) fn grants(&self) -> &[Grant] {

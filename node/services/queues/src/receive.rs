@@ -30,7 +30,8 @@ use crate::state::Queues;
 pub struct Receive {
     /// The queue's name.
     pub queue: String,
-    /// Maximum number of messages; 1 to [`MESSAGES_MAX`].
+    /// Maximum number of messages; 1 to [`MESSAGES_MAX`], or 0 to only read ahead, which never
+    /// waits for messages.
     pub max: u32,
     /// Lease duration; `None`: the queue's default.
     pub lease_ms: Option<i64>,
@@ -60,6 +61,9 @@ pub struct Receive {
     ///
     /// [`QueueSettings::allows_read_ahead`]: crate::QueueSettings::allows_read_ahead
     pub read_ahead: u32,
+    /// Whether the connected consumer receives again at once if it gets fewer than `max` messages.
+    /// The leader can then lease the rest before that receive arrives.
+    pub is_pipelined: bool,
     /// Whether to return an error, instead of no messages, when the queue has reached its limit of
     /// leased messages (`in_flight_max`).
     pub fail_at_limit: bool,
@@ -72,6 +76,22 @@ pub struct Receive {
     /// attempts left is dead-lettered only by the next receive. Ignored below the feature level
     /// [`SQS_RECEIVES`](FeatureLevel::SQS_RECEIVES).
     pub is_sqs: bool,
+}
+
+impl Receive {
+    fn check(&self) -> Result<(), Error> {
+        let Self { max, lease_ms, wait_ms, read_ahead, .. } = *self;
+        if max == 0 && read_ahead == 0 || max as usize > MESSAGES_MAX {
+            return Err(Error::invalid("max_messages", max, &format!("1 to {MESSAGES_MAX}")));
+        }
+        if wait_ms > WAIT_MS_MAX {
+            return Err(Error::invalid("wait_ms", wait_ms, &format!("0 to {WAIT_MS_MAX}")));
+        }
+        if let Some(lease_ms) = lease_ms.filter(|lease| !(1..=604_800_000).contains(lease)) {
+            return Err(Error::invalid("lease_ms", lease_ms, "1 to 604800000 (7 days)"));
+        }
+        Ok(())
+    }
 }
 
 /// A message that was received.
@@ -121,18 +141,14 @@ impl Queues {
     /// [`Kind::Unknown`](crate::Kind::Unknown), messages may have been leased; they are redelivered
     /// when their leases expire, or by a connected consumer's next receive.
     pub async fn receive(self: &Arc<Self>, receive: Receive) -> Result<Vec<Message>, Error> {
+        receive.check()?;
         let Receive { queue, max, lease_ms, wait_ms, consumer, priority, .. } = receive;
-        if max == 0 || max as usize > MESSAGES_MAX {
-            return Err(Error::invalid("max_messages", max, &format!("1 to {MESSAGES_MAX}")));
-        }
-        if wait_ms > WAIT_MS_MAX {
-            return Err(Error::invalid("wait_ms", wait_ms, &format!("0 to {WAIT_MS_MAX}")));
-        }
-        if let Some(lease_ms) = lease_ms.filter(|lease| !(1..=604_800_000).contains(lease)) {
-            return Err(Error::invalid("lease_ms", lease_ms, "1 to 604800000 (7 days)"));
-        }
         let (location, settings) = self.queue(&queue)?;
         check_id(&consumer, &settings)?;
+        let may_pipeline = self.node.supports(FeatureLevel::PIPELINED_LEASES);
+        if max == 0 && !may_pipeline {
+            return Ok(Vec::new());
+        }
         let margin = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
         let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + margin;
         let recipient = (settings.track_ms > 0).then(|| receive.recipient.describe(&consumer));
@@ -150,6 +166,7 @@ impl Queues {
             fail_at_limit: receive.fail_at_limit.then_some(true),
             sole: receive.attachment.as_ref().and_then(|it| it.is_exclusive.then_some(true)),
             attachment: None,
+            continues: None,
             recipient,
             credit: receive.credit,
             read_ahead: (receive.read_ahead > 0).then_some(receive.read_ahead),
@@ -161,10 +178,12 @@ impl Queues {
         let received = match &receive.attachment {
             None => self.lease(location, request, deadline).await.map(|(leased, _)| Some(leased)),
             Some(consumer) => {
-                let lease = |identity| {
+                let lease = |identity, continues: Option<bool>| {
+                    let continues = continues.filter(|_| receive.is_pipelined && may_pipeline);
+                    let attachment = Some(identity);
                     self.lease(
                         location,
-                        wire::Receive { attachment: Some(identity), ..request },
+                        wire::Receive { attachment, continues, ..request },
                         deadline,
                     )
                 };
@@ -183,21 +202,21 @@ impl Queues {
             .collect())
     }
 
-    /// Sends a receive to the queue's leader. Also returns the response's highest lease number.
+    /// Sends a receive to the queue's leader. Also returns the message that was leased last.
     async fn lease(
         &self,
         location: PartitionLocation,
         request: wire::Receive,
         deadline: Instant,
-    ) -> Result<(Leased, Option<u64>), Error> {
+    ) -> Result<(Leased, Option<DeliveredMessage>), Error> {
         let request = call::Receive(request).into_message();
         let (response, payloads) = self.node.read_following(location, request, deadline).await?;
         let delivered = call::Receive::parse(response)?;
         let grants = delivered.iter().map(grant).collect();
         let guard = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
         let records = records_of(&delivered, &payloads?)?;
-        let last_lease = delivered.iter().map(|message| message.lease).max();
-        Ok((Leased { delivered, records, guard }, last_lease))
+        let last = delivered.iter().max_by_key(|message| message.lease).copied();
+        Ok((Leased { delivered, records, guard }, last))
     }
 
     /// Validates and hashes the id that a client sends to make a receive retryable, like SQS's

@@ -26,12 +26,13 @@ use tokio::time::Instant;
 
 pub(crate) use self::records::load_local;
 use self::records::{MessageRecords, load};
+use crate::consumers::change::detached_error;
 use crate::consumers::{ConsumerStats, leader};
 use crate::leased::LeaseGuard;
 use crate::lookup::unexpected_reply;
 use crate::peek::DeliveryState as PeekedState;
 use crate::state::Queues;
-use crate::waiter::{ReceiveWaiter, Turn};
+use crate::waiter::{Progress, ReceiveWaiter, Turn};
 
 /// Maximum number of offsets that one peek scans.
 const PEEKED_OFFSETS_MAX: u64 = 20_000;
@@ -153,10 +154,15 @@ async fn receive(
             // ones.
             return empty_response(reading, until).await;
         }
-        let delivered = leased.grants().iter().map(to_delivered).collect();
+        let has_more = leased.has_more;
+        let delivered = leased.grants().iter().map(|it| to_delivered(it, has_more)).collect();
         let loaded = load(reading, queue, delivered, Some(limit)).await;
         if !loaded.as_ref().is_ok_and(|it| it.messages.len() == leased.grants().len()) {
             reading.check_hosted([queue]).await?;
+        }
+        // Later leases must not overtake these, so make the consumer's node return them all.
+        if has_more && loaded.as_ref().is_err_and(|error| error.kind == Kind::Throttled) {
+            return Err(detached_error());
         }
         let MessageRecords { messages, payloads, damage, .. } = loaded?;
         if let Some((offsets, error)) = damage.filter(|_| messages.is_empty()) {
@@ -164,12 +170,18 @@ async fn receive(
                 return Err(error);
             };
             Box::pin(leased.postpone(offsets, delay_ms, reading.deadline)).await?;
+            if has_more {
+                return Err(detached_error());
+            }
             until = Instant::now();
             lost = receive.attachment.is_none().then_some(error);
             if until - reading.started > reading.deadline.saturating_duration_since(until) {
                 return lost.map_or(Ok(Response::Received(Vec::new()).into()), Err);
             }
             continue;
+        }
+        if messages.is_empty() && has_more {
+            return Err(detached_error());
         }
         if messages.len() == leased.grants().len() {
             leased.hand_over(|_| true);
@@ -256,7 +268,10 @@ async fn lease(
         consumer: Arc::from(receive.consumer.as_deref().unwrap_or_default()),
         recipient: receive.recipient.clone(),
         priority: receive.priority.unwrap_or(0),
-        responder,
+        is_pipelined: receive.continues.is_some(),
+        continues: receive.continues == Some(true),
+        progress: Progress::default(),
+        responder: Some(responder),
     };
     queues.wait_for_messages(reading.replica, queue, waiter)?;
     let granted = tokio::time::timeout_at(reading.deadline, granted).await;
@@ -291,7 +306,7 @@ async fn empty_response(reading: &ReadContext<'_>, until: Instant) -> Result<Rea
     Ok(Response::Received(Vec::new()).into())
 }
 
-fn to_delivered(grant: &Grant) -> DeliveredMessage {
+fn to_delivered(grant: &Grant, has_more: bool) -> DeliveredMessage {
     DeliveredMessage {
         offset: grant.offset.0,
         lease: grant.lease,
@@ -299,6 +314,7 @@ fn to_delivered(grant: &Grant) -> DeliveredMessage {
         acquired: grant.acquired,
         failed: grant.failed,
         first_ms: grant.first_ms,
+        has_more: has_more.then_some(true),
         append_time_ms: 0,
         state: 0,
         payload: 0,
@@ -361,6 +377,7 @@ fn scan_messages(
                 acquired: message.acquired,
                 failed: message.failed,
                 first_ms: message.first_acquired_ms,
+                has_more: None,
                 append_time_ms: batch.row.append_time,
                 state: standing.number(),
                 payload: 0,

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use kontiki_shards::Error;
-use kontiki_state::queue::Acquire;
+use kontiki_state::queue::{Acquire, Grant};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -35,7 +35,59 @@ pub(crate) struct ReceiveWaiter {
     /// Describes the client, if the queue is tracked.
     pub(crate) recipient: Option<String>,
     pub(crate) priority: i32,
-    pub(crate) responder: oneshot::Sender<Result<LeaseGuard, Error>>,
+    /// Whether several lease commands may serve this receive; see `dispatcher::pipeline`.
+    pub(crate) is_pipelined: bool,
+    /// Whether this receive must take over the continuation of its consumer's previous one.
+    pub(crate) continues: bool,
+    /// Set by the dispatcher.
+    pub(crate) progress: Progress,
+    /// `None` for a continuation: the unused credit of a pipelined receive that has its response.
+    pub(crate) responder: Option<oneshot::Sender<Result<LeaseGuard, Error>>>,
+}
+
+/// The lease commands that have served a receive so far.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// Identifies the receive in its dispatcher, also after its successor has taken over.
+    pub(crate) id: u64,
+    /// The most messages that the commands in flight can lease for it.
+    pub(crate) requested: u32,
+    /// Leases that are not in a response yet.
+    pub(crate) granted: Vec<Grant>,
+}
+
+impl Progress {
+    pub(crate) fn outstanding(&self) -> u32 {
+        self.requested.saturating_add(self.granted.len().try_into().unwrap_or(u32::MAX))
+    }
+}
+
+impl ReceiveWaiter {
+    /// Returns the part of the receive's maximum that no command has used.
+    pub(crate) fn room(&self) -> u32 {
+        self.wanted.max.saturating_sub(self.progress.outstanding())
+    }
+
+    /// Whether another lease command may include this receive.
+    pub(crate) fn is_open(&self) -> bool {
+        self.progress.outstanding() == 0 || self.is_pipelined && self.room() > 0
+    }
+
+    /// Whether the caller awaits a command in flight, so that the receive cannot time out.
+    pub(crate) fn is_leasing(&self) -> bool {
+        self.progress.requested > 0 && self.responder.is_some()
+    }
+
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.responder.as_ref().is_some_and(oneshot::Sender::is_closed)
+    }
+
+    /// Sends the response. If nobody awaits it, dropping it releases its messages.
+    pub(crate) fn respond(&mut self, result: Result<LeaseGuard, Error>) {
+        if let Some(responder) = self.responder.take() {
+            drop(responder.send(result));
+        }
+    }
 }
 
 /// The stored consumer that a receive belongs to.
@@ -58,6 +110,8 @@ pub(crate) struct Turn {
     /// Whether the consumer sent this receive too late to be waited for. Consumers of equal
     /// priority then do not wait for its next one.
     pub(crate) is_slow: bool,
+    /// Whether `number` was already advanced for the messages that this receive gets.
+    pub(crate) is_advanced: bool,
 }
 
 /// The channel to the task that serves a queue's receive requests, and that task's progress.

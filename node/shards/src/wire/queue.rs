@@ -53,6 +53,10 @@ pub struct Receive {
     /// The key, epoch and [`unseen_from`](Attachment::unseen_from) of a connected consumer.
     #[n(15)]
     pub attachment: Option<(u64, u32, u64)>,
+    /// Set if the consumer's unused credit may be served before its next receive arrives. True if
+    /// its last response had [`has_more`](DeliveredMessage::has_more).
+    #[n(16)]
+    pub continues: Option<bool>,
 }
 
 /// A report on a queue's consumer; see [`Request::Consumer`](super::Request::Consumer).
@@ -159,6 +163,9 @@ pub struct DeliveredMessage {
     /// The time of the first delivery, in milliseconds since 1970.
     #[n(9)]
     pub first_ms: Option<i64>,
+    /// Whether the leader may have leased further messages for the consumer's next receive.
+    #[n(10)]
+    pub has_more: Option<bool>,
 }
 
 /// The message counts of a queue.

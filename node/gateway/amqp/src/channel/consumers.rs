@@ -65,6 +65,20 @@ impl PrefetchLimits {
     }
 }
 
+/// The state of a consumer's read-ahead. It buffers at most two responses, each of at most
+/// `broker.queues.receive_bytes_max`.
+enum Refill {
+    /// The last response had no messages beyond the consumer's credit.
+    Off,
+    /// The buffer was read ahead, and the queue may have more.
+    Possible,
+    Pending,
+    /// The buffer was returned, so the pending response must be returned too.
+    Canceled,
+    /// The messages that follow the buffer, and their arrival time. Empty at the end of a backlog.
+    Ready(Vec<OutboundMessage>, Instant),
+}
+
 struct Consumer {
     tag: String,
     origin: Arc<DeliveryOrigin>,
@@ -73,14 +87,87 @@ struct Consumer {
     attachment: Option<Arc<Attachment>>,
     /// The credit that the fetch task knows, while the consumer waits for messages from it.
     requested: Option<usize>,
+    requested_at: Instant,
     undelivered: VecDeque<OutboundMessage>,
     /// Arrival time of the messages in `undelivered`.
     arrived_at: Instant,
     read_ahead: ReadAhead,
-    /// When `undelivered` is returned to the queue, if it holds messages that were read ahead.
-    return_at: Option<Instant>,
+    refill: Refill,
     unacked_count: usize,
     _reservations: (GaugeGuard, Share),
+}
+
+impl Consumer {
+    /// Returns when the buffer must be returned, if it holds messages that were read ahead.
+    fn return_at(&self) -> Option<Instant> {
+        let is_read_ahead = !self.undelivered.is_empty() && !matches!(self.refill, Refill::Off);
+        is_read_ahead.then(|| self.read_ahead.deadline(self.arrived_at))
+    }
+
+    fn request(&mut self, credit: usize, may_read_ahead: bool, now: Instant) {
+        let is_starved = credit > 0 && self.undelivered.is_empty();
+        match (&self.refill, self.requested) {
+            (Refill::Pending | Refill::Canceled | Refill::Ready(..), _) => {}
+            (_, Some(known)) => {
+                if is_starved && known != credit {
+                    self.requested = Some(credit);
+                    self.feed.update(credit);
+                }
+            }
+            (Refill::Off, None) if !is_starved => {}
+            (Refill::Off | Refill::Possible, None) => {
+                let read_ahead = if may_read_ahead { self.read_ahead.count(now) } else { 0 };
+                if is_starved {
+                    (self.requested, self.requested_at) = (Some(credit), now);
+                    self.feed.request(Demand { credit, read_ahead });
+                } else if self.undelivered.len() * 2 < read_ahead as usize {
+                    (self.refill, self.requested_at) = (Refill::Pending, now);
+                    self.feed.request(Demand { credit: 0, read_ahead });
+                }
+            }
+        }
+    }
+
+    fn accept(&mut self, messages: Vec<OutboundMessage>, unacked: &mut Unacked) {
+        let now = Instant::now();
+        if !messages.is_empty() {
+            self.read_ahead.record_receive(now - self.requested_at);
+        }
+        if let Some(credit) = self.requested.take() {
+            let is_read_ahead = self.feed.reads_ahead() && messages.len() > credit;
+            self.refill = if is_read_ahead { Refill::Possible } else { Refill::Off };
+            (self.undelivered, self.arrived_at) = (messages.into(), now);
+        } else if matches!(self.refill, Refill::Pending) {
+            self.refill = Refill::Ready(messages, now);
+            self.use_refill();
+        } else {
+            self.refill = Refill::Off;
+            return_to_queue(&self.origin, messages, unacked);
+        }
+    }
+
+    /// Continues with the next messages that were read ahead, if the buffer is empty.
+    fn use_refill(&mut self) {
+        if self.undelivered.is_empty()
+            && let Refill::Ready(messages, at) = &mut self.refill
+        {
+            (self.undelivered, self.arrived_at) = (std::mem::take(messages).into(), *at);
+            self.refill = if self.undelivered.is_empty() { Refill::Off } else { Refill::Possible };
+        }
+    }
+
+    /// Returns all undelivered messages to the queue, including those that are still to arrive.
+    fn return_buffer(&mut self, unacked: &mut Unacked) {
+        return_to_queue(&self.origin, std::mem::take(&mut self.undelivered), unacked);
+        match std::mem::replace(&mut self.refill, Refill::Off) {
+            Refill::Pending | Refill::Canceled => self.refill = Refill::Canceled,
+            Refill::Ready(messages, _) => return_to_queue(&self.origin, messages, unacked),
+            Refill::Off | Refill::Possible => {}
+        }
+        if let Some(attachment) = &self.attachment {
+            attachment.discard_unseen();
+        }
+    }
 }
 
 fn return_to_queue(
@@ -170,7 +257,8 @@ impl Consumers {
             undelivered,
             arrived_at: Instant::now(),
             read_ahead: ReadAhead::new(Duration::from_millis(lead_ms), Instant::now()),
-            return_at: None,
+            refill: Refill::Off,
+            requested_at: Instant::now(),
             unacked_count: 0,
             _reservations: (self.conn.consumers.add(1), memory),
         };
@@ -182,7 +270,7 @@ impl Consumers {
         self.limits.unacked_count -= 1;
         if let Some(consumer) = self.by_number.get_mut(&number) {
             consumer.unacked_count -= 1;
-            consumer.read_ahead.record_settled();
+            consumer.read_ahead.record_settled(consumer.unacked_count);
         }
     }
 
@@ -194,21 +282,13 @@ impl Consumers {
         of_queues.try_for_each(|(_, consumer)| host.check_read(&consumer.origin.name))
     }
 
-    /// For each consumer that has prefetch credit, asks its fetch task for more messages.
+    /// Asks the fetch task of each consumer with credit, or with a half-empty buffer, for messages.
     pub(super) fn request_messages(&mut self, may_read_ahead: bool) {
+        let may_read_ahead =
+            may_read_ahead && !self.limits.paused && !self.conn.memory.is_under_pressure();
+        let now = Instant::now();
         for consumer in self.by_number.values_mut() {
-            let credit = self.limits.credit(consumer);
-            if credit > 0 && consumer.undelivered.is_empty() {
-                match consumer.requested.replace(credit) {
-                    None => {
-                        let count = consumer.read_ahead.count(Instant::now());
-                        let read_ahead = if may_read_ahead { count } else { 0 };
-                        consumer.feed.request(Demand { credit, read_ahead });
-                    }
-                    Some(known) if known != credit => consumer.feed.update(credit),
-                    Some(_) => {}
-                }
-            }
+            consumer.request(self.limits.credit(consumer), may_read_ahead, now);
         }
     }
 
@@ -227,13 +307,11 @@ impl Consumers {
         let number = origin.consumer.expect("feeds exist only for consumers");
         match (self.by_number.get_mut(&number), outcome) {
             (Some(consumer), Ok(messages)) => {
-                consumer.arrived_at = Instant::now();
-                let credit = consumer.requested.take().unwrap_or(usize::MAX);
-                let is_read_ahead = consumer.feed.reads_ahead() && messages.len() > credit;
-                consumer.return_at =
-                    is_read_ahead.then(|| consumer.arrived_at + consumer.read_ahead.hold());
-                consumer.undelivered = messages.into();
-                self.delivery_order.push_back(number);
+                let was_empty = consumer.undelivered.is_empty();
+                consumer.accept(messages, unacked);
+                if was_empty && !consumer.undelivered.is_empty() {
+                    self.delivery_order.push_back(number);
+                }
             }
             (Some(_), Err(error)) => return self.fail_consumer(number, *error, unacked),
             (None, outcome) => return_to_queue(&origin, outcome.unwrap_or_default(), unacked),
@@ -263,7 +341,7 @@ impl Consumers {
     /// is full.
     pub(super) fn deliver(&mut self, unacked: &mut Unacked) -> bool {
         let ConnectionContext { output, frame_max, ended_by: ended, .. } = &*self.conn;
-        let mut frames = Frames::new(self.channel);
+        let (mut frames, now) = (Frames::new(self.channel), Instant::now());
         let (mut skipped, mut congested) = (0, output.deliveries.is_full());
         while skipped < self.delivery_order.len() && !congested && ended.get().is_none() {
             let number = self
@@ -283,6 +361,8 @@ impl Consumers {
                 frames.content(|out| view.write_properties(out), &message.body, *frame_max);
                 consumer.unacked_count += usize::from(origin.timeout.is_some());
                 self.limits.unacked_count += usize::from(origin.timeout.is_some());
+                consumer.read_ahead.record_delivered(now);
+                consumer.use_refill();
             }
             match consumer.undelivered.is_empty() {
                 true => consumer.undelivered.shrink_to_fit(),
@@ -299,33 +379,51 @@ impl Consumers {
 
     /// Returns when the next messages that were read ahead must be returned, if there are any.
     pub(super) fn read_ahead_deadline(&self) -> Option<Instant> {
-        self.delivery_order.iter().filter_map(|number| self.by_number.get(number)?.return_at).min()
+        self.delivery_order
+            .iter()
+            .filter_map(|number| self.by_number.get(number)?.return_at())
+            .min()
+    }
+
+    /// Whether messages that were read ahead are buffered or requested.
+    pub(super) fn has_read_ahead(&self) -> bool {
+        self.by_number.values().any(|it| {
+            it.return_at().is_some() || matches!(it.refill, Refill::Pending | Refill::Canceled)
+        })
     }
 
     /// Returns the messages that were read ahead to their queues: all, or those that are overdue.
     pub(super) fn return_read_ahead(&mut self, unacked: &mut Unacked, all: bool) {
-        self.delivery_order.retain(|number| {
-            let Consumer { origin, undelivered, read_ahead, return_at, .. } =
-                self.by_number.get_mut(number).expect("removing a consumer also dequeues it");
-            if return_at.is_some_and(|at| all || at <= Instant::now()) {
-                return_to_queue(origin, std::mem::take(undelivered), unacked);
-                read_ahead.back_off(Instant::now());
+        let now = Instant::now();
+        self.return_buffers(unacked, |consumer| {
+            let is_due = consumer.return_at().is_some_and(|at| all || at <= now)
+                || all && matches!(consumer.refill, Refill::Pending);
+            if is_due {
+                consumer.read_ahead.back_off(now);
             }
-            !undelivered.is_empty()
+            is_due
         });
     }
 
     /// Requeues leased messages that have waited too long to be sent to the client.
     pub(super) fn return_stalled(&mut self, unacked: &mut Unacked) {
-        self.delivery_order.retain(|number| {
-            let Consumer { origin, undelivered, arrived_at, .. } =
-                self.by_number.get_mut(number).expect("removing a consumer also dequeues it");
+        self.return_buffers(unacked, |Consumer { undelivered, arrived_at, .. }| {
             let is_leased = undelivered.front().is_some_and(|first| first.receipt.is_some());
-            if is_leased && arrived_at.elapsed() >= STALL_TIMEOUT {
-                return_to_queue(origin, std::mem::take(undelivered), unacked);
-            }
-            !undelivered.is_empty()
+            is_leased && arrived_at.elapsed() >= STALL_TIMEOUT
         });
+    }
+
+    fn return_buffers(&mut self, unacked: &mut Unacked, is_due: impl Fn(&mut Consumer) -> bool) {
+        let mut has_returned = false;
+        for consumer in self.by_number.values_mut() {
+            if is_due(consumer) {
+                consumer.return_buffer(unacked);
+                has_returned = true;
+            }
+        }
+        if has_returned {
+            self.delivery_order.retain(|number| !self.by_number[number].undelivered.is_empty());
+        }
     }
 
     fn remove(&mut self, number: u64, unacked: &mut Unacked) -> Consumer {
@@ -335,7 +433,7 @@ impl Consumers {
         self.replies.take_if(|(other, _)| *other == number);
         self.conn
             .update_channel_info(self.channel, |info| drop(info.consumers.remove(&consumer.tag)));
-        return_to_queue(&consumer.origin, consumer.undelivered.drain(..), unacked);
+        consumer.return_buffer(unacked);
         consumer
     }
 

@@ -37,6 +37,7 @@ pub(super) struct FeedEvent {
 /// The number of messages that a consumer can take.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Demand {
+    /// 0 for a refill, which only reads ahead. It is answered even if there are no messages.
     pub(super) credit: usize,
     /// The number of further messages that the channel can buffer.
     pub(super) read_ahead: u32,

@@ -2,8 +2,11 @@
 //!
 //! A lease takes a commit, so a consumer with a small limit would wait for one after each message.
 //! A fast consumer's next messages are therefore leased in advance, and buffered until it has
-//! credit. The client never holds more than its limit. The buffer is sized by the consumer's recent
-//! rate, and returned to the queue if the consumer slows down.
+//! credit. The client never holds more than its limit. The buffer lasts for the lead time and two
+//! commits, is refilled at half, and returns to the queue if the consumer stalls.
+//!
+//! The consumer's rate counts only the time in which it holds a delivery. Otherwise, slow commits
+//! would make every consumer look slow.
 
 use std::time::Duration;
 
@@ -11,82 +14,139 @@ use tokio::time::Instant;
 
 /// Minimum period over which a consumer's rate is measured.
 const WINDOW: Duration = Duration::from_millis(20);
-/// Buffered messages are returned after this many times the period that they were meant for.
-const HOLD_FACTOR: u32 = 5;
-/// A consumer that settles fewer messages within a window gains little from a buffer.
+/// Minimum number of settlements from which a rate is computed.
 const SETTLED_MIN: u32 = 4;
+/// A consumer has stalled if it takes no message for this many lead times.
+const STALL_FACTOR: u32 = 5;
+/// The longest time that a message stays in the buffer. A purge waits slightly longer.
+const HOLD_MAX: Duration = Duration::from_millis(250);
+/// The longest processing time that one receive reads ahead for. It leaves room for a refill within
+/// [`HOLD_MAX`].
+const HORIZON_MAX: Duration = Duration::from_millis(100);
 /// After a buffer was returned, nothing is read ahead for this long.
 const BACKOFF: Duration = Duration::from_secs(1);
 
 /// The read-ahead state of one consumer.
 pub(super) struct ReadAhead {
-    /// The time for which the buffer should last; zero: disabled.
+    /// The setting `read_ahead_ms`; zero: disabled.
     lead: Duration,
     /// The start of the window. It is in the future during a backoff.
     since: Instant,
     settled: u32,
-    count: u32,
+    /// The time within the window in which the consumer held a delivery, up to `busy_since`.
+    busy: Duration,
+    busy_since: Option<Instant>,
+    /// The consumer's time per message in the last window.
+    interval: Duration,
+    /// The durations of the last two receives. The longer one may have waited for messages.
+    receives: [Duration; 2],
+    delivered_at: Instant,
 }
 
 impl ReadAhead {
     pub(super) fn new(lead: Duration, now: Instant) -> Self {
-        Self { lead, since: now, settled: 0, count: 0 }
+        Self {
+            lead,
+            since: now,
+            settled: 0,
+            busy: Duration::ZERO,
+            busy_since: None,
+            interval: Duration::MAX,
+            receives: [Duration::ZERO; 2],
+            delivered_at: now,
+        }
     }
 
-    /// Records that the consumer has settled a delivery.
-    pub(super) fn record_settled(&mut self) {
+    pub(super) fn record_receive(&mut self, duration: Duration) {
+        self.receives = [self.receives[1], duration];
+    }
+
+    pub(super) fn record_delivered(&mut self, now: Instant) {
+        self.busy_since.get_or_insert(now);
+        self.delivered_at = now;
+    }
+
+    /// Records that the consumer has settled a delivery, and still holds `unacked_count`.
+    pub(super) fn record_settled(&mut self, unacked_count: usize) {
         self.settled = self.settled.saturating_add(1);
+        if let Some(since) = self.busy_since.take_if(|_| unacked_count == 0) {
+            self.busy += since.elapsed();
+        }
+    }
+
+    fn commit_time(&self) -> Duration {
+        self.receives[0].min(self.receives[1])
+    }
+
+    fn stall_time(&self) -> Duration {
+        self.lead * STALL_FACTOR
     }
 
     /// Returns the number of messages to request beyond the consumer's credit.
     pub(super) fn count(&mut self, now: Instant) -> u32 {
+        if let Some(since) = &mut self.busy_since {
+            self.busy += now - std::mem::replace(since, now);
+        }
+        let has_sample = self.settled >= SETTLED_MIN || self.busy >= self.stall_time();
         if now < self.since {
-            self.settled = 0;
+            (self.settled, self.busy) = (0, Duration::ZERO);
+        } else if has_sample && now >= self.since + WINDOW {
+            self.interval = self.busy / self.settled.max(1);
+            (self.since, self.settled, self.busy) = (now, 0, Duration::ZERO);
         }
-        let elapsed = now.saturating_duration_since(self.since);
-        if elapsed >= WINDOW {
-            let settled = if self.settled < SETTLED_MIN { 0 } else { self.settled };
-            let count = u128::from(settled) * self.lead.as_micros() / elapsed.as_micros();
-            (self.count, self.since, self.settled) = (count.try_into().unwrap_or(u32::MAX), now, 0);
+        let horizon = (self.lead + self.commit_time() * 2).min(HORIZON_MAX);
+        // A slower consumer would gain little, or often count as stalled.
+        if self.interval >= horizon.min(self.stall_time()) / 2 {
+            return 0;
         }
-        self.count
+        (horizon.as_micros() / self.interval.as_micros().max(1)).try_into().unwrap_or(u32::MAX)
     }
 
-    /// Returns how long messages may stay in the buffer.
-    pub(super) fn hold(&self) -> Duration {
-        self.lead * HOLD_FACTOR
+    /// Returns when to give up buffered messages, unless the consumer takes another one first.
+    pub(super) fn deadline(&self, arrived_at: Instant) -> Instant {
+        let hold = (self.stall_time() + self.commit_time() * 6).min(HOLD_MAX);
+        (arrived_at + hold).min(self.delivered_at.max(arrived_at) + self.stall_time())
     }
 
     /// Records that buffered messages were returned to their queue.
     pub(super) fn back_off(&mut self, now: Instant) {
-        *self = Self::new(self.lead, now + BACKOFF);
+        (self.since, self.interval) = (now + BACKOFF, Duration::MAX);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::advance;
+
     use super::*;
 
-    /// Settles a message every `gap_us` for 100 ms, and returns the resulting count.
-    fn run(ahead: &mut ReadAhead, now: &mut Instant, gap_us: u64) -> u32 {
-        for _ in 0..100_000 / gap_us {
-            *now += Duration::from_micros(gap_us);
-            ahead.record_settled();
-            ahead.count(*now);
+    const LEAD: Duration = Duration::from_millis(10);
+
+    /// Runs a consumer that waits a commit for each message, and returns the resulting count.
+    async fn run(ahead: &mut ReadAhead, work_us: u64, commit_ms: u64) -> u32 {
+        for _ in 0..500 {
+            advance(Duration::from_millis(commit_ms)).await;
+            ahead.record_receive(Duration::from_millis(commit_ms));
+            ahead.record_delivered(Instant::now());
+            advance(Duration::from_micros(work_us)).await;
+            ahead.record_settled(0);
+            ahead.count(Instant::now());
         }
-        ahead.count(*now)
+        ahead.count(Instant::now())
     }
 
-    #[test]
-    fn the_count_follows_the_consumers_rate() {
-        let mut now = Instant::now();
-        let mut ahead = ReadAhead::new(Duration::from_millis(10), now);
-        let counts = [100, 1_000, 10_000, 200].map(|gap_us| run(&mut ahead, &mut now, gap_us));
-        assert_eq!(counts, [100, 10, 0, 50]);
-        ahead.back_off(now);
-        assert_eq!(run(&mut ahead, &mut now, 100), 0);
-        now += BACKOFF;
-        assert_eq!(run(&mut ahead, &mut now, 100), 100);
-        assert_eq!(run(&mut ReadAhead::new(Duration::ZERO, now), &mut now, 100), 0);
+    #[tokio::test(start_paused = true)]
+    async fn the_count_follows_the_consumers_own_rate_and_the_commit_time() {
+        let mut ahead = ReadAhead::new(LEAD, Instant::now());
+        for (work_us, commit_ms, count) in
+            [(100, 0, 100), (1_000, 20, 50), (1_000, 500, 100), (10_000, 0, 0), (30_000, 500, 0)]
+        {
+            assert_eq!(run(&mut ahead, work_us, commit_ms).await, count);
+        }
+        ahead.back_off(Instant::now());
+        assert_eq!(run(&mut ahead, 100, 0).await, 0);
+        advance(BACKOFF).await;
+        assert_eq!(run(&mut ahead, 100, 0).await, 100);
+        assert_eq!(run(&mut ReadAhead::new(Duration::ZERO, Instant::now()), 0, 20).await, 0);
     }
 }

@@ -106,3 +106,20 @@ async fn a_standby_gets_the_messages_of_a_crashed_consumer_first() {
         assert_eq!(received(&mut standby).await, Vec::from_iter(0..5), "level {level}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn overlapping_writes_are_dealt_round_robin_within_the_prefetch_limit() {
+    let node = TestNode::with_sync_time(Duration::from_millis(20)).await;
+    let (mut publisher, mut workers) = (node.connect().await, Vec::new());
+    for _ in 0..3 {
+        workers.push(worker(&node, 20, 0).await);
+    }
+    for first in (0..70).step_by(2) {
+        publish(&mut publisher, first..first + 2).await;
+        sleep(Duration::from_millis(7)).await;
+    }
+    for (first, worker) in workers.iter_mut().enumerate() {
+        assert_eq!(received(worker).await, Vec::from_iter((first..60).step_by(3)));
+    }
+    assert_eq!(publisher.declare("q", &[]).await, 10);
+}

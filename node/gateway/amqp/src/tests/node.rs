@@ -2,10 +2,12 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kontiki_broker::testing::{self, Disk};
 use kontiki_broker::{BrokerConfig, FeatureLevel, access};
 use kontiki_gateway::peer_info::PeerInfo;
+use kontiki_storage::memory::Device;
 
 use super::client::Client;
 use crate::{Gateway, Options, Registry, serve_connection};
@@ -29,6 +31,14 @@ impl TestNode {
 
     pub(super) async fn with(options: Options, access: access::Options) -> Self {
         Self::on_disk(&Disk::new(), options, access).await
+    }
+
+    /// Starts a node whose commits wait for a sync of this duration.
+    pub(super) async fn with_sync_time(sync: Duration) -> Self {
+        let disk = Disk::new();
+        let node = Self::on_disk(&disk, Options::default(), access::Options::default()).await;
+        disk.faults().set_sync_delay(Device::Rows, sync);
+        node
     }
 
     /// Starts a node on a disk that may already contain data.

@@ -4,10 +4,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use amq_protocol::types::AMQPValue;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::client::{Client, Entries, recv, send};
 use super::node::TestNode;
+
+const SLOW_SYNC: Duration = Duration::from_millis(20);
 
 /// Fills the queue `r`, and connects a consumer with prefetch 1 and an observer.
 async fn start(node: &TestNode, backlog: u32, arguments: Entries<'_>) -> (Client, Client) {
@@ -131,4 +133,37 @@ async fn deferred_acknowledgements_are_stored_without_further_traffic() {
     sleep(Duration::from_millis(50)).await;
     let queue = node.session().describe_queue("r").await.unwrap();
     assert_eq!((queue.available, queue.leased), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fast_consumer_waits_for_no_commit_on_a_slow_disk() {
+    let node = TestNode::with_sync_time(SLOW_SYNC).await;
+    let (mut worker, _observer) = start(&node, 1_000, &[]).await;
+    let (mut tag, mut waits) = (work(&mut worker, 0..100).await, 0);
+    for number in 101..700 {
+        sleep(Duration::from_millis(1)).await;
+        let acked_at = Instant::now();
+        send!(worker, Basic, basic::Ack, delivery_tag = tag);
+        tag = work(&mut worker, number..number).await;
+        waits += u32::from(acked_at.elapsed() >= SLOW_SYNC);
+    }
+    assert_eq!(waits, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stall_or_requeue_keeps_the_order_at_every_stage_of_a_refill() {
+    for (last, requeues) in (100..180).step_by(11).flat_map(|it| [(it, false), (it, true)]) {
+        let node = TestNode::with_sync_time(SLOW_SYNC).await;
+        let (mut worker, mut other) = start(&node, 500, &[]).await;
+        let tag = work(&mut worker, 0..last).await;
+        if requeues {
+            send!(worker, Basic, basic::Nack, delivery_tag = tag, requeue = true);
+            let (deliver, _, body) = worker.delivery().await;
+            assert_eq!((body, deliver.redelivered), (last.to_string(), true));
+        }
+        sleep(SLOW_SYNC * 8).await;
+        assert_eq!(other.declare("r", &[]).await, 499 - last);
+        other.consume("r", &[]).await;
+        work(&mut other, last + 1..499).await;
+    }
 }

@@ -52,10 +52,14 @@ impl Credit {
         !self.held.is_empty()
     }
 
-    /// Records settlements that start without being held.
-    pub(super) fn on_started(&mut self, count: usize) {
+    /// Records settlements that start without being held. Only a retry must complete before its
+    /// slot is refilled.
+    pub(super) fn on_started(&mut self, count: usize, is_retry: bool) {
         if count > 0 {
             self.started += count as u64;
+            if is_retry {
+                self.requeued_at = self.started;
+            }
             self.last_after = None;
         }
     }
@@ -106,7 +110,7 @@ impl Credit {
             return 0;
         }
         let limit = self.held.front().map_or(u64::MAX, |first| first.after);
-        let more = self.completed.min(limit).saturating_sub(self.granted);
+        let more = self.started.min(limit).saturating_sub(self.granted);
         self.granted += more;
         u32::try_from(more).unwrap_or(u32::MAX)
     }
@@ -123,15 +127,28 @@ mod tests {
         vec![Settle { receipt: String::new(), action, cause: None }]
     }
 
+    #[test]
+    fn only_a_retry_delays_the_refill_until_its_commit() {
+        let mut credit = Credit::new(4);
+        assert_eq!(credit.grant(), 4);
+        credit.on_started(2, false);
+        assert_eq!(credit.grant(), 2);
+        credit.on_started(1, true);
+        credit.on_completed(2);
+        assert_eq!(credit.grant(), 0);
+        credit.on_completed(1);
+        assert_eq!(credit.grant(), 1);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_retry_follows_the_earlier_slots_and_precedes_the_later_ones() {
         let mut credit = Credit::new(4);
         assert_eq!(credit.grant(), 4);
         credit.on_received(4);
-        credit.on_started(1);
+        credit.on_started(1, false);
         credit.hold(retry());
         credit.hold(retry());
-        credit.on_started(1);
+        credit.on_started(1, false);
         credit.on_completed(2);
         assert_eq!((credit.release(false).len(), credit.grant()), (0, 1));
         credit.on_received(1);

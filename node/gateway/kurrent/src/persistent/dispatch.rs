@@ -92,7 +92,9 @@ impl QueueOperations for Dispatch {
         Box::pin(async move {
             let mut backlog = turn.lock().await;
             let max = receive.max.min(backlog.turn_length());
-            let received = QueueOperations::receive(&session, Receive { max, ..receive }).await;
+            // The next receive may have to wait for its turn.
+            let receive = Receive { max, read_ahead: 0, is_pipelined: false, ..receive };
+            let received = QueueOperations::receive(&session, receive).await;
             backlog.record(max, received.as_ref().map_or(0, Vec::len));
             received
         })

@@ -1,8 +1,8 @@
 //! `Read`: delivers events to one consumer, and settles them.
 //!
 //! The consumer's buffer size is its credit. Every delivery ends with one settlement, by the client
-//! or after the timeout, whose result returns the credit. A retried event is therefore back in the
-//! queue before the next one is received. [`Credit`] keeps it from overtaking earlier ones.
+//! or after the timeout, which returns the credit. A retried event is back in the queue before the
+//! next one is received. [`Credit`] keeps it from overtaking earlier ones.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -180,9 +180,14 @@ impl<'a> Reader<'a> {
         let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
         expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let backpressure = Backpressure::default();
+        self.consumer.add_credit(self.credit.grant()).map_err(status)?;
         loop {
             self.release_retries().await;
-            self.consumer.add_credit(self.credit.grant()).map_err(status)?;
+            let more = self.credit.grant();
+            if more > 0 && !self.consumer.has_credit() {
+                self.freshness.full_ms = member.session.time_ms();
+            }
+            self.consumer.add_credit(more).map_err(status)?;
             self.registration.set_in_flight(self.deliveries.len());
             let (is_drained, may_settle) = (self.unsent.is_empty(), self.consumer.may_settle());
             let unsent = self.unsent.iter();
@@ -238,9 +243,6 @@ impl<'a> Reader<'a> {
             ConsumerEvent::Received(messages) => self.on_received(messages).await,
             // If a settlement has failed, its event returns when the lease expires.
             ConsumerEvent::Settled(outcomes) => {
-                if !self.consumer.has_credit() {
-                    self.freshness.full_ms = self.member.session.time_ms();
-                }
                 self.credit.on_completed(outcomes.len());
                 Ok(())
             }
@@ -322,7 +324,7 @@ impl<'a> Reader<'a> {
         action: Action,
         cause: Option<&Arc<FailureReason>>,
     ) {
-        self.credit.on_started(receipts.len());
+        self.credit.on_started(receipts.len(), action == RETRY);
         let settle = |receipt| Settle { receipt, action, cause: cause.cloned() };
         self.consumer.settle(receipts.into_iter().map(settle).collect());
     }

@@ -53,6 +53,8 @@ pub(super) struct AttachmentState {
     pub(super) unseen_from: u64,
     /// Whether the leader may have granted leases that were not received, or detached the consumer.
     pub(super) is_in_doubt: bool,
+    /// Whether the leader may hold leases for the consumer's next receive.
+    pub(super) has_more: bool,
     /// Whether a leader has known the consumer only in memory, so that not all its leases name it.
     pub(super) was_in_memory: bool,
 }
@@ -92,6 +94,13 @@ impl Attachment {
     #[must_use]
     pub fn is_stored(&self) -> bool {
         self.state().is_stored()
+    }
+
+    /// Gives up the messages that the leader has leased for the next receive. Call it when earlier
+    /// ones are returned undelivered, so that they are not overtaken.
+    pub fn discard_unseen(&self) {
+        let mut state = self.state();
+        state.is_in_doubt |= state.has_more;
     }
 
     /// Whether a detach was attempted.

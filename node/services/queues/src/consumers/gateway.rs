@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_shards::boxed;
-use kontiki_shards::wire::{self, Consumer, ConsumerEvent, call};
+use kontiki_shards::wire::{self, Consumer, ConsumerEvent, DeliveredMessage, call};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, Tasks};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{self, DetachCause, QueueSettings};
@@ -94,6 +94,8 @@ impl Queues {
             let expected = "a non-exclusive consumer until all nodes are upgraded";
             return Err(Error::invalid("the consumer", "exclusive", expected));
         }
+        // The consumer is not receiving, and a new leader would not return these leases.
+        consumer.discard_unseen();
         if self.assign_key(consumer, location)?.is_confirmed() {
             return Ok(());
         }
@@ -143,6 +145,7 @@ impl Queues {
         let (sent_at, attachment) = (Instant::now(), {
             let mut state = consumer.state();
             state.epoch += u32::from(state.is_in_doubt && state.is_stored());
+            state.has_more &= !state.is_in_doubt;
             state.was_in_memory |= !self.node.supports(FeatureLevel::STORED_CONSUMERS);
             self.to_wire(consumer, &state)
         });
@@ -166,16 +169,16 @@ impl Queues {
         Ok(*state)
     }
 
-    /// Runs a connected consumer's receive. `receive` takes its identity, and also returns the
-    /// highest lease number in its result.
+    /// Runs a connected consumer's receive. `receive` takes its identity and, if it is stored,
+    /// whether its last response announced more. It also returns the message that was leased last.
     pub(crate) async fn receive_as<T, F>(
         &self,
         consumer: &Arc<Attachment>,
         location: PartitionLocation,
-        receive: impl FnOnce((u64, u32, u64)) -> F,
+        receive: impl FnOnce((u64, u32, u64), Option<bool>) -> F,
     ) -> Result<Option<T>, Error>
     where
-        F: Future<Output = Result<(T, Option<u64>), Error>>,
+        F: Future<Output = Result<(T, Option<DeliveredMessage>), Error>>,
     {
         let _turn = consumer.turn.lock().await;
         let mut state = self.assign_key(consumer, location)?;
@@ -186,9 +189,11 @@ impl Queues {
             consumer.state().was_in_memory = true;
         }
         let checked = async {
-            let (received, last_lease) =
-                receive((state.key, state.epoch, state.unseen_from)).await?;
-            let Some(last_lease) = last_lease else { return Ok(received) };
+            let continues = state.is_stored().then_some(state.has_more);
+            let (received, last) =
+                receive((state.key, state.epoch, state.unseen_from), continues).await?;
+            consumer.state().has_more = last.is_some_and(|last| last.has_more == Some(true));
+            let Some(last) = last else { return Ok(received) };
             // If this node was paused or cut off, another consumer may have these messages by now.
             let is_unconfirmed = state.is_stored() && !consumer.state().is_confirmed();
             if is_unconfirmed
@@ -196,7 +201,7 @@ impl Queues {
             {
                 return Err(detached_error());
             }
-            consumer.state().unseen_from = last_lease + 1;
+            consumer.state().unseen_from = last.lease + 1;
             Ok(received)
         };
         let error = match checked.await {

@@ -36,7 +36,7 @@ impl Credits {
         let unused = u64::from(waiter.wanted.max).saturating_sub(granted as u64);
         let will_receive_again =
             !waiter.wanted.polls && !waiter.unregistered && !waiter.consumer.is_empty();
-        if self.is_needed && will_receive_again && unused > 0 && !waiter.responder.is_closed() {
+        if self.is_needed && will_receive_again && unused > 0 && !waiter.is_abandoned() {
             self.unused.insert(Arc::clone(&waiter.consumer), (unused, Instant::now() + GRACE));
         }
     }

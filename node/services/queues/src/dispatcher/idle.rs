@@ -5,14 +5,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::poll_fn;
-use kontiki_raft::{Pending, ProposeError};
 use kontiki_shards::PartitionWatch;
 use tokio::time::Instant;
 
 use super::sweep::SWEEP_INTERVAL;
 use super::{Dispatcher, QueueSnapshot, RECEIVES_PER_COMMAND};
 use crate::consumers::DeliveryPlan;
-use crate::prepared::PreparedHandle;
+use crate::prepared::{LeaseCommand, PreparedHandle, Submitted};
 use crate::waiter::ReceiveWaiter;
 
 /// Fallback polling interval, in case a change notification is missed.
@@ -25,8 +24,8 @@ const DISPATCHERS_PER_STEP: usize = 50;
 pub(super) enum WakeEvent {
     /// The lease command that was prepared for the waiting consumers has been submitted, because
     /// messages may have become available.
-    Submitted(Pending),
-    /// The queue changed, a caller disconnected, or the timer fired.
+    Submitted(Submitted),
+    /// The queue changed, a command completed, a caller disconnected, or the timer fired.
     Changed,
     /// A new receive request arrived; `None`: the request channel is closed.
     Receiver(Option<ReceiveWaiter>),
@@ -42,25 +41,23 @@ impl Dispatcher {
         watch: &PartitionWatch,
         plan: &DeliveryPlan,
         snapshot: QueueSnapshot,
+        command: LeaseCommand,
     ) {
         let recheck_at = Instant::now() + self.poll_interval();
         let recheck_at = plan.recheck_at.map_or(recheck_at, |sooner| sooner.min(recheck_at));
         // Prepare the next lease command in advance only if delivery is unrestricted. A restriction
         // must be rechecked before messages are leased.
-        let may_prepare = !self.blocked && plan.at_most.is_none();
-        let mut order = may_prepare.then(|| self.lease_batch(plan, &snapshot));
         let mut prepared = None;
-        if let Some(order) = &mut order {
-            let turns = snapshot.state.counts().available > 0;
-            let command = self.command(order);
-            prepared = self.slot.prepare(command, turns);
-            if prepared.is_none() {
-                self.acquire(plan, snapshot).await;
-                return;
+        if !self.blocked && plan.at_most.is_none() {
+            match self.slot.prepare(command, self.unclaimed(&snapshot) > 0) {
+                Ok(handle) => prepared = Some(handle),
+                Err(command) => return self.acquire(command, snapshot),
             }
         }
-        self.pace.idle();
-        let first = self.schedule.first_deadline();
+        if self.in_flight.is_empty() {
+            self.pace.idle();
+        }
+        let first = self.schedule.first_deadline().filter(|_| self.has_attempted());
         let until = first.map_or(recheck_at, |first| first.min(recheck_at));
         let event = if self.has_backlog() {
             self.wait_with_backlog(watch, prepared.as_mut(), until).await
@@ -68,36 +65,20 @@ impl Dispatcher {
             self.wait(watch, prepared.as_mut(), until).await
         };
         let (submitted, event) = match (event, &mut prepared) {
-            (WakeEvent::Submitted(pending), _) => (Some(pending), WakeEvent::Changed),
+            (WakeEvent::Submitted(submitted), _) => (Some(submitted), WakeEvent::Changed),
             (event, Some(prepared)) => (prepared.cancel().await, event),
             (event, None) => (None, event),
         };
         drop(prepared);
-        // Take the requests that the lease command serves before adding new ones, because `order`
-        // refers to them by index.
-        let batched = match (&submitted, order) {
-            (Some(_), Some(order)) => self.take_batched(&order),
-            _ => Vec::new(),
-        };
+        if let Some(submitted) = submitted {
+            self.start_lease(submitted, snapshot.state, true);
+        }
         let role_changed = matches!(event, WakeEvent::RoleChanged);
         if let WakeEvent::Receiver(Some(waiter)) = event {
             self.admit(waiter);
         }
         if role_changed || recheck_at <= Instant::now() {
             self.empty_at = None;
-        }
-        if let Some(pending) = submitted {
-            self.pace.start_lease();
-            match pending.await {
-                Err(error) if error != ProposeError::Unknown => {
-                    // The lease command was not applied, so put its receive requests back in the
-                    // waiting list. If the error persists, the next attempt reports it.
-                    self.pace.finish_lease(0, 0);
-                    self.requeue(batched);
-                    self.empty_at = None;
-                }
-                outcome => self.finish_acquire(batched, outcome, snapshot.state),
-            }
         }
     }
 
@@ -127,7 +108,9 @@ impl Dispatcher {
             let event = self.wait(watch, prepared.as_deref_mut(), until).await;
             let WakeEvent::Receiver(Some(waiter)) = event else { return event };
             let is_last = self.waiting.back().is_some_and(|last| last.priority >= waiter.priority)
-                && !self.rotation.is_absent(&waiter.consumer);
+                && !self.rotation.is_absent(&waiter.consumer)
+                && !waiter.continues
+                && waiter.wanted.max > 0;
             if !is_last || self.blocked || waiter.until < until || Instant::now() >= until {
                 return WakeEvent::Receiver(Some(waiter));
             }
@@ -158,12 +141,14 @@ impl Dispatcher {
         let disconnected = poll_fn(|context| {
             let gone = waiting
                 .range_mut(..watched)
-                .any(|waiter| waiter.responder.poll_closed(context).is_ready());
+                .filter_map(|waiter| waiter.responder.as_mut())
+                .any(|responder| responder.poll_closed(context).is_ready());
             if gone { Poll::Ready(()) } else { Poll::Pending }
         });
         tokio::select! {
             biased;
             event = submitted => event,
+            () = self.in_flight.completion() => WakeEvent::Changed,
             () = watch.changed() => WakeEvent::Changed,
             _ = role.changed() => WakeEvent::RoleChanged,
             () = self.queues.node.stopped() => WakeEvent::RoleChanged,

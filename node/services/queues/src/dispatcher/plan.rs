@@ -36,11 +36,10 @@ impl Dispatcher {
             if settings.exclusive {
                 // An exclusive queue has only one consumer. Reject waiting receive requests of
                 // other consumers, which may have arrived before this setting was known.
-                for waiter in std::mem::take(&mut self.waiting) {
+                for mut waiter in std::mem::take(&mut self.waiting) {
                     match registry.claim_ownership(&waiter.consumer) {
                         Ok(()) => self.waiting.push_back(waiter),
-                        // The caller may have gone.
-                        Err(error) => drop(waiter.responder.send(Err(error))),
+                        Err(error) => waiter.respond(Err(error)),
                     }
                 }
             }
@@ -63,7 +62,8 @@ impl Dispatcher {
     }
 
     pub(super) fn may_serve(&self, waiter: &ReceiveWaiter, plan: &DeliveryPlan) -> bool {
-        plan.at_most != Some(0)
+        waiter.is_open()
+            && plan.at_most != Some(0)
             && (plan.only.as_ref().is_none_or(|only| *only == waiter.consumer)
                 || plan.or_above.is_some_and(|priority| waiter.priority > priority))
             && self.served.is_none_or(|(priority, has_credit, _)| {

@@ -53,7 +53,7 @@ pub(super) struct Rotation {
 }
 
 impl Rotation {
-    fn next_turn(&mut self) -> u64 {
+    pub(super) fn next_turn(&mut self) -> u64 {
         self.last_turn += 1;
         self.last_turn
     }
@@ -65,8 +65,10 @@ impl Rotation {
     /// Returns the turn of a new receive: the one that its consumer kept, or else the last.
     pub(super) fn admit(&mut self, consumer: &str, now: Instant) -> Turn {
         match self.absent.remove(consumer) {
-            Some(absent) => Turn { number: absent.turn.number, is_slow: now > absent.until },
-            None => Turn { number: self.next_turn(), is_slow: false },
+            Some(absent) => {
+                Turn { number: absent.turn.number, is_slow: now > absent.until, is_advanced: false }
+            }
+            None => Turn { number: self.next_turn(), ..Turn::default() },
         }
     }
 
@@ -74,10 +76,11 @@ impl Rotation {
     pub(super) fn record(&mut self, waiter: &ReceiveWaiter, granted: usize, now: Instant) {
         let used = u32::try_from(granted).unwrap_or(u32::MAX);
         let credit = waiter.credit.unwrap_or(0).saturating_sub(used);
-        if credit == 0 || waiter.responder.is_closed() {
+        if credit == 0 || waiter.is_abandoned() {
             return;
         }
-        let number = if granted > 0 { self.next_turn() } else { waiter.turn.number };
+        let advances = granted > 0 && !waiter.turn.is_advanced;
+        let number = if advances { self.next_turn() } else { waiter.turn.number };
         let (turn, priority) = (Turn { number, ..waiter.turn }, waiter.priority);
         let absent =
             AbsentConsumer { turn, priority, credit, until: now + GRACE, is_awaited: true };
@@ -122,7 +125,7 @@ impl Rotation {
 
             let peers = self.awaited().filter(|it| it.priority == priority && !it.turn.is_slow);
             let later = peers.clone().map(|it| u64::from(it.credit).min(MESSAGES_MAX as u64));
-            let present = level.iter().map(|waiter| u64::from(waiter.wanted.max));
+            let present = level.iter().map(|waiter| u64::from(waiter.room()));
             let is_covered = supply >= present.clone().chain(later).sum::<u64>();
             let first_absent = peers.map(|it| it.turn.number).min().filter(|_| !is_covered);
             let is_ahead = |turn: Turn| first_absent.is_none_or(|first| turn.number < first);
@@ -134,7 +137,7 @@ impl Rotation {
                 u64::from(supply <= level.iter().filter(|it| is_ahead(it.turn)).count() as u64)
             };
             for waiter in level {
-                let mut share = Share { max: waiter.wanted.max, is_covered: false };
+                let mut share = Share { max: waiter.room(), is_covered: false };
                 if let Some(credit) = waiter.credit {
                     let cap = if is_ahead(waiter.turn) { cap.min(left) } else { 0 };
                     let max = share.max.min(u32::try_from(cap).unwrap_or(u32::MAX));
@@ -176,12 +179,9 @@ pub(super) fn may_interleave<'a>(
     })
 }
 
-/// Reassigns the consecutive runs that a command leased to `waiters` one message at a time. Each
+/// Reassigns the consecutive runs that a command leased to its receives one message at a time. Each
 /// keeps its number of messages. If leases name their consumers, `apply` does this instead.
-pub(super) fn interleave(waiters: &[ReceiveWaiter], granted: &mut [Vec<Grant>]) {
-    if !may_interleave(waiters.iter()) {
-        return;
-    }
+pub(super) fn interleave(granted: &mut [Vec<Grant>]) {
     let counts: Vec<usize> = granted.iter().map(Vec::len).collect();
     let rounds = counts.iter().copied().max().unwrap_or(0);
     let is_small = counts.iter().sum::<usize>() as u64 <= Acquire::INTERLEAVED_MAX;

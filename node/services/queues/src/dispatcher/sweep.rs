@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Dispatcher;
+use crate::waiter::ReceiveWaiter;
 
 /// The interval between scans for timed-out receive requests while many are pending.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
@@ -52,28 +53,46 @@ impl Dispatcher {
     pub(super) fn sweep(&mut self) {
         let now = Instant::now();
         let gone = self.consumers.lock_term(self.term).take_detached();
-        let is_first_gone = self.waiting.front().is_some_and(|first| first.responder.is_closed());
+        let is_first_gone = self.waiting.front().is_some_and(ReceiveWaiter::is_abandoned);
         if self.has_backlog() && gone.is_empty() && !is_first_gone && !self.schedule.is_due(now) {
             return;
         }
         let gone: BTreeSet<Arc<str>> = gone.into_iter().collect();
-        // Let receive requests time out only after an attempt to lease messages, so that even those
-        // with a wait time of 0 get a chance.
-        let has_attempted = self.empty_at.is_some() || self.blocked;
+        let has_attempted = self.has_attempted();
         let mut is_searching = None;
         for _ in 0..self.waiting.len() {
             let waiter = self.waiting.pop_front().expect("the loop runs once per element");
-            let mut is_late = has_attempted && waiter.until <= now;
+            let mut is_late = (has_attempted || waiter.responder.is_none()) && waiter.until <= now;
             if is_late && waiter.wanted.is_sqs {
                 is_late = !*is_searching.get_or_insert_with(|| self.is_search_unfinished());
             }
-            if is_late || waiter.responder.is_closed() || gone.contains(&waiter.consumer) {
+            let has_ended = (is_late || gone.contains(&waiter.consumer)) && !waiter.is_leasing();
+            if has_ended || waiter.is_abandoned() {
                 self.result(waiter, Ok(Vec::new()));
             } else {
                 self.waiting.push_back(waiter);
             }
         }
-        self.schedule.swept(now, self.waiting.iter().map(|waiter| waiter.until).min());
+        let may_expire = self.waiting.iter().filter(|waiter| !waiter.is_leasing());
+        self.schedule.swept(now, may_expire.map(|waiter| waiter.until).min());
+    }
+
+    /// Whether receives may time out. They do so only after an attempt to lease messages, so that
+    /// even those with a wait time of 0 get a chance.
+    pub(super) fn has_attempted(&self) -> bool {
+        self.empty_at.is_some() || self.blocked
+    }
+
+    /// Ends the receives that only read ahead, unless a command serves them. Returns whether there
+    /// may have been any.
+    pub(super) fn end_refills(&mut self) -> bool {
+        let is_unserved = |it: &ReceiveWaiter| it.wanted.max == 0 && !it.is_leasing();
+        while self.has_refills
+            && let Some(waiter) = self.remove(is_unserved)
+        {
+            self.result(waiter, Ok(Vec::new()));
+        }
+        std::mem::take(&mut self.has_refills)
     }
 
     /// Whether the last lease command may have stopped before it reached a deliverable message. SQS

@@ -149,6 +149,7 @@ async fn load(
             payload: 0,
             number: 0,
             first_ms: None,
+            has_more: None,
         })
         .collect();
     let (deadline, queue) = (Instant::now() + STEP_TIMEOUT, source.queue);

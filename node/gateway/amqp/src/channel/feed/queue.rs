@@ -115,6 +115,7 @@ impl QueueConsumer {
                 has_demand = true;
             }
             if has_demand {
+                let is_refill = sink.demand.borrow().credit == 0;
                 let pending_receive = self.receive(sink);
                 let received =
                     sink.unless_stopped(self.pending_receive.insert(pending_receive)).await?;
@@ -123,6 +124,12 @@ impl QueueConsumer {
                     Ok(messages) if !messages.is_empty() => {
                         (has_demand, self.refresh_ms) = (false, REFRESH_MS);
                         send_messages(sink, messages).await;
+                        continue;
+                    }
+                    // The next receive with credit reports an error that persists.
+                    _ if is_refill => {
+                        has_demand = false;
+                        sink.send(Ok(Vec::new())).await;
                         continue;
                     }
                     Ok(_) => continue,
@@ -149,6 +156,7 @@ impl QueueConsumer {
             credit: Some(u32::try_from(credit).unwrap_or(u32::MAX)),
             lease_ms: Some(lease_ms.into()),
             wait_ms,
+            is_pipelined: true,
             consumer: self.attachment.id.clone(),
             priority: self.attachment.priority,
             attachment: Some(Arc::clone(&self.attachment)),
@@ -174,7 +182,7 @@ impl QueueConsumer {
     fn receive(&mut self, sink: &FeedSink) -> ReceiveFuture {
         let (host, demand) = (sink.conn.host(), sink.demand.clone());
         let Demand { credit, read_ahead } = *demand.borrow();
-        let wait_ms = self.wait_ms(credit.min(MESSAGES_MAX));
+        let wait_ms = if credit == 0 { REFRESH_MS } else { self.wait_ms(credit.min(MESSAGES_MAX)) };
         let receive =
             self.request(&sink.origin.native, credit, sink.conn.options.lease_ms, wait_ms);
         let receive = Receive { read_ahead, ..receive };

@@ -35,7 +35,10 @@ impl Fixture {
             consumer: consumer.into(),
             recipient: None,
             priority,
-            responder,
+            is_pipelined: false,
+            continues: false,
+            progress: crate::waiter::Progress::default(),
+            responder: Some(responder),
         }
     }
 
