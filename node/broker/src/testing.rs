@@ -12,7 +12,7 @@ use std::time::Duration;
 use kontiki_raft::Dialer;
 use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_storage::id::NodeId;
-pub use kontiki_storage::memory::Disk;
+pub use kontiki_storage::memory::{Device, Disk};
 use kontiki_storage::memory::{MemoryEngine, MemoryPayloads};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};

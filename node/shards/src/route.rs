@@ -8,6 +8,7 @@
 //! ([`Retries::Safe`]), and the others fail with an [unknown outcome](Kind::Unknown). While a shard
 //! has no quorum ([`quorum`]), no proposals are appended to its log.
 
+mod cadence;
 mod connections;
 mod leaders;
 mod link;

@@ -318,6 +318,12 @@ impl Publisher {
         Self { publisher: self.publisher.for_attempt(attempt), ..self }
     }
 
+    /// See [`exchanges::Publisher::batch_interval`].
+    #[must_use]
+    pub fn batch_interval(&self, in_flight: usize) -> Option<std::time::Duration> {
+        self.publisher.batch_interval(in_flight)
+    }
+
     /// Like [`Session::publish`], but messages are stored in the order of the calls, regardless of
     /// the order in which the futures are polled.
     pub fn publish(
@@ -326,6 +332,7 @@ impl Publisher {
     ) -> impl Future<Output = ItemResults<PublishOutcome>> + Send + use<> {
         let span = spans::publish(self.caller.protocol, &publish.exchange, &publish.messages);
         let checked = check_publish(&self.node, &self.caller, &mut publish);
+        let checked = checked.inspect_err(|error| self.publisher.record_refusal(&publish, error));
         let pending = checked.map(|()| self.publisher.publish(publish));
         let (caller, node) = (self.caller.clone(), Arc::clone(&self.node));
         async move {

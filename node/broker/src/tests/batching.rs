@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use super::events_read::empty_node;
 use super::node::{TestNode, node};
 use crate::queues::{Action, Create, NewMessage, Receive, Send, SendOutcome, Settle};
 use crate::{Code, Error, Kind};
@@ -141,4 +142,23 @@ async fn a_byte_limit_keeps_the_same_messages_however_they_are_batched() {
     }
     // Each record takes 10 bytes, so 100 fit in `bytes_max`.
     assert_eq!(kept, [100; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_commands_do_not_overtake_the_rest_of_a_rejected_batch() {
+    // Each pair of calls fills a command, so all are proposed before the first one completes.
+    let node = Box::pin(empty_node(|options| options.queues.gather_messages_max = 2)).await;
+    node.queue_with(&[("retention_ms", "60000")]).await;
+    let is_valid = |number: &usize| number % 10 != 3;
+    let calls = (0..CALLS).map(|number| {
+        let delay_ms = (!is_valid(&number)).then_some(3_600_000);
+        node.send_numbered(NewMessage { delay_ms, ..numbered(number) })
+    });
+    for (number, sent) in join_all(calls).await.iter().enumerate() {
+        assert_eq!(sent.is_ok(), is_valid(&number), "{number}: {sent:?}");
+    }
+    let receive = Receive { queue: "q".to_owned(), max: 100, ..Receive::default() };
+    let received = node.session.receive(receive).await.unwrap();
+    let expected = (0..CALLS).filter(is_valid).map(|number| numbered(number).body);
+    assert_eq!(Vec::from_iter(received.into_iter().map(|it| it.body)), Vec::from_iter(expected));
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{join_all, select_all};
 use kontiki_state::partition::read;
 use kontiki_state::settings::Overrides;
 
@@ -11,7 +12,7 @@ use super::exchanges::{bind, bound, exchange, publication};
 use super::node::{TestNode, eventually};
 use crate::Options;
 use crate::exchanges::{BindingSpec, BindingTarget, ExchangeKind, Publish};
-use crate::queues::{NewMessage, Send};
+use crate::queues::{Action, NewMessage, Receive, Send, Settle};
 
 const LONG: Duration = Duration::from_secs(300);
 
@@ -99,4 +100,60 @@ async fn a_gateway_learns_the_outcome_after_an_outage_longer_than_the_timeout() 
         results.remove(0).unwrap().copies.remove(0).message_id
     };
     Box::pin(lose_second_response(&cluster, (node, "q"), short, publish)).await;
+}
+
+#[tokio::test]
+async fn sends_do_not_wait_for_responses_and_are_stored_once_when_all_are_lost() {
+    let cluster = three_nodes(Options::default()).await;
+    cluster.nodes[&1].create_queue("q", &[]).await;
+    let (node, leader) = (cluster.follower("q"), cluster.leader("q"));
+    node.wait_live("q", 0).await;
+    // The second send finds the shard's level raised.
+    for _ in 0..2 {
+        node.session.send(messages(1)).await.unwrap();
+    }
+    cluster.stall_responses(node.broker.node().id.0);
+    let mut sends = Vec::new();
+    for count in 3..=7 {
+        sends.push(node.session.send(messages(1)));
+        eventually("the message is committed", || stored(node, "q") == count).await;
+    }
+    cluster.cut(leader);
+    cluster.heal(node.broker.node().id.0);
+    sends.push(node.session.send(messages(1)));
+    for (offset, sent) in (2..).zip(join_all(sends).await) {
+        let id = sent.unwrap().remove(0).message_id;
+        assert!(id.ends_with(&format!("-{offset}")), "{id} instead of offset {offset}");
+    }
+}
+
+#[tokio::test]
+async fn settlements_do_not_wait_for_responses() {
+    let cluster = three_nodes(Options::default()).await;
+    cluster.nodes[&1].create_queue("q", &[]).await;
+    let (node, leader) = (cluster.follower("q"), &cluster.nodes[&cluster.leader("q")]);
+    node.wait_live("q", 0).await;
+    for _ in 0..2 {
+        node.session.send(messages(2)).await.unwrap();
+    }
+    let receive = Receive { queue: "q".to_owned(), max: 4, ..Receive::default() };
+    let received = node.session.receive(receive).await.unwrap();
+    assert_eq!(received.len(), 4);
+    cluster.stall_responses(node.broker.node().id.0);
+    let mut calls = Vec::new();
+    for (left, message) in (0..4).rev().zip(received) {
+        let settle = Settle { receipt: message.receipt, action: Action::Acknowledge, cause: None };
+        calls.push(Box::pin(node.session.settle("q", vec![settle])));
+        let is_settled =
+            async || leader.session.describe_queue("q").await.unwrap().in_flight == left;
+        tokio::select! {
+            biased;
+            _ = select_all(&mut calls) => panic!("a settlement ended before the next was stored"),
+            () = Box::pin(crate::testing::eventually("the settlement is stored", is_settled)) => {}
+        }
+    }
+}
+
+fn messages(count: usize) -> Send {
+    Send { queue: "q".to_owned(), messages: vec![NewMessage::default(); count], timeout: LONG }
 }

@@ -69,6 +69,11 @@ impl PublishAttempt {
         Arc::new(Self { earlier, failures: Mutex::default() })
     }
 
+    pub(crate) fn has_failures(&self) -> bool {
+        let failures = self.lock();
+        !failures.first.is_empty() || !failures.unfinished.is_empty()
+    }
+
     /// Records that the message `number` failed before it was sent to any destination. If the error
     /// is temporary, all later messages fail too.
     pub fn fail_all(&self, number: usize, error: &Error) {

@@ -1,11 +1,13 @@
 //! A task per queue that merges concurrent client calls into shared Raft commands.
 
+use std::future::{pending, poll_fn};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kontiki_shards::{Error, PartitionLocation};
-use kontiki_storage::id::PartitionId;
+use kontiki_state::catalog::FeatureLevel;
+use tokio::time::{Instant, timeout_at};
 
 use crate::messages::message::BATCH_BYTES;
 use crate::pending_calls::{Admission, BatchItem, PendingCalls, Size};
@@ -16,12 +18,8 @@ pub(crate) trait BatchedCall: BatchItem {
     /// Returns the buffer in which calls of this type wait to be proposed.
     fn pending(queues: &Queues) -> &PendingCalls<Self>;
 
-    /// Proposes one command for all the calls, and responds to each when it completes.
-    fn propose(
-        queues: Arc<Queues>,
-        location: PartitionLocation,
-        all: Vec<Self>,
-    ) -> BoxFuture<'static, ()>;
+    /// Proposes `first` and the task's further calls in order, and responds to each.
+    fn serve(task: BatchTask<Self>, first: Self) -> BoxFuture<'static, ()>;
 }
 
 impl Queues {
@@ -36,9 +34,10 @@ impl Queues {
         let admission = T::pending(self).lock().admit(queue, request, limit);
         match admission {
             Admission::Propose(request) => {
-                let queues = Arc::clone(self);
-                let task = BatchTask { queues, queue, ended: false, kind: PhantomData::<T> };
-                self.node.spawn("queue batcher", task.run(location, request));
+                let (queues, taken_at) = (Arc::clone(self), Instant::now());
+                let task =
+                    BatchTask { queues, location, taken_at, ended: false, kind: PhantomData };
+                self.node.spawn("queue batcher", T::serve(task, request));
                 Ok(())
             }
             Admission::Buffered => Ok(()),
@@ -52,31 +51,46 @@ impl Queues {
 
 /// The task that merges concurrent client calls to one queue into Raft commands. Dropping it fails
 /// the calls that are still waiting.
-struct BatchTask<T: BatchedCall> {
-    queues: Arc<Queues>,
-    queue: PartitionId,
+pub(crate) struct BatchTask<T: BatchedCall> {
+    pub(crate) queues: Arc<Queues>,
+    pub(crate) location: PartitionLocation,
+    /// When the calls of the last command were taken.
+    taken_at: Instant,
     /// Whether this task has finished normally, with no client calls left. Another task may then
     /// already serve the same queue.
     ended: bool,
-    kind: PhantomData<T>,
+    kind: PhantomData<fn(T)>,
 }
 
 impl<T: BatchedCall> BatchTask<T> {
-    async fn run(mut self, mut location: PartitionLocation, first: T) {
-        let mut all = vec![first];
-        while !all.is_empty() {
-            T::propose(Arc::clone(&self.queues), location, all).await;
-            all = self.next(location);
-            location.shard = self.queues.node.shard_of(location.partition, location.shard);
+    /// Waits until a further command should join those in flight. Unless the caller `has_batch`,
+    /// [`Self::next`] then returns at least one call. Call it again whenever a command completes.
+    pub(crate) async fn next_is_due(&self, has_batch: bool) {
+        let (node, location) = (&self.queues.node, self.location);
+        let buffered = |size| {
+            poll_fn(move |it| {
+                T::pending(&self.queues).lock().poll_size(location.partition, size, it)
+            })
+        };
+        if !has_batch {
+            buffered(Size::default()).await;
+        }
+        let due = node.router.next_command_at(location.shard, self.taken_at, has_batch);
+        match due.filter(|_| node.supports(FeatureLevel::CHECKED_ORDER)) {
+            None => pending().await,
+            Some(due) if due <= Instant::now() => {}
+            // A batch that becomes full goes earlier.
+            Some(due) => timeout_at(due, buffered(self.limit(location))).await.unwrap_or(()),
         }
     }
 
     /// Takes the waiting client calls that go into the next Raft command. If there are none, marks
     /// this task as ended.
-    fn next(&mut self, location: PartitionLocation) -> Vec<T> {
-        let limit = self.limit(location);
-        let all = T::pending(&self.queues).lock().take(self.queue, limit);
-        self.ended = all.is_empty();
+    pub(crate) fn next(&mut self) -> Vec<T> {
+        let (queue, limit) = (self.location.partition, self.limit(self.location));
+        let all = T::pending(&self.queues).lock().take(queue, limit);
+        self.location.shard = self.queues.node.shard_of(queue, self.location.shard);
+        (self.ended, self.taken_at) = (all.is_empty(), Instant::now());
         all
     }
 
@@ -93,7 +107,7 @@ impl<T: BatchedCall> BatchTask<T> {
 impl<T: BatchedCall> Drop for BatchTask<T> {
     fn drop(&mut self) {
         if !self.ended {
-            T::pending(&self.queues).lock().drop_queue(self.queue);
+            T::pending(&self.queues).lock().drop_queue(self.location.partition);
         }
     }
 }

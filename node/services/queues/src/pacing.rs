@@ -1,13 +1,10 @@
 //! Gives a queue's deliveries priority over its sends. Sends are only delayed, and only briefly.
 //!
-//! - While consumers work through a backlog and mostly wait for the broker, a node that has stored
-//!   a large batch proposes its next one after they have leased somewhat more than that.
-//! - While the queue is empty, a send on the leader waits until a consumer that was just served has
-//!   asked again. The send and its lease then share one log entry (see `prepared`).
+//! While consumers work through a backlog and mostly wait for the broker, a node that has proposed
+//! a large batch proposes its next one after they have leased somewhat more than that.
 //!
 //! The state is in the leader's memory, and lasts as long as the queue's dispatcher.
 
-use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -102,16 +99,6 @@ impl State {
             Phase::Idle => None,
         }
     }
-
-    /// Returns until when to wait for the next prepared lease command, if nothing else happens.
-    fn prepared_deadline(&self) -> Option<Instant> {
-        match self.phase {
-            _ if self.has_backlog || self.gap * 2 > self.lease_time => None,
-            Phase::Leasing => Some(self.since + self.lease_time * 2),
-            Phase::Served => Some(self.since + self.lease_time / 2),
-            Phase::Idle => None,
-        }
-    }
 }
 
 fn delay_max() -> Duration {
@@ -173,20 +160,10 @@ impl Pace {
     /// Waits, for at most `limit`, until the consumers have made up for a batch of `messages`.
     pub(crate) async fn await_deliveries(&self, messages: u32, limit: Duration) {
         let limit = self.lock().charge(messages).min(limit);
-        self.wait(limit, State::debt_deadline).await;
-    }
-
-    /// Waits until a lease command is prepared, if that is expected soon.
-    async fn await_prepared(&self) {
-        let limit = self.lock().lease_time * 2;
-        self.wait(limit, State::prepared_deadline).await;
-    }
-
-    async fn wait(&self, limit: Duration, deadline: fn(&State) -> Option<Instant>) {
         let latest = Instant::now() + limit.min(delay_max());
         loop {
             let changed = self.changed.notified();
-            let until = deadline(&self.lock()).map(|until| until.min(latest));
+            let until = self.lock().debt_deadline().map(|until| until.min(latest));
             let Some(until) = until.filter(|until| *until > Instant::now()) else { return };
             // A timeout is not an error: the loop checks again.
             let _ = timeout_at(until, changed).await;
@@ -194,22 +171,76 @@ impl Pace {
     }
 }
 
-/// The properties of a batch of sends that decide whether it, or the next one, is delayed.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PacedBatch {
-    messages: usize,
-    bytes: usize,
-    is_exempt: bool,
+/// A node's request to the leader for when its sends to a queue may continue.
+#[derive(Default)]
+pub(crate) struct SendDelay {
+    /// Any response or error ends the delay.
+    response: Option<BoxFuture<'static, ()>>,
+    /// The unfinished commands up to the batch that the request is about.
+    commands: usize,
+    /// Whether the leader is expected to delay its response. Otherwise sends continue until the
+    /// batch is stored, so that a queue without a backlog loses no round trip.
+    is_expected: bool,
+    /// When the batch was proposed, and the number of its messages.
+    batch: Option<(Instant, u32)>,
+    /// The time that each of them took to store.
+    per_message: Duration,
 }
 
-impl PacedBatch {
-    pub(crate) fn of(calls: &[SendCall]) -> Self {
-        let soon = Instant::now() + TIME_LEFT_MIN;
-        Self {
-            messages: calls.iter().map(|call| call.records.len()).sum(),
-            bytes: calls.iter().map(|call| call.bytes).sum(),
-            is_exempt: calls.iter().any(|call| call.is_stream || call.deadline < soon),
+impl SendDelay {
+    pub(crate) fn is_pending(&self) -> bool {
+        self.response.is_some()
+    }
+
+    pub(crate) fn holds_sends(&self) -> bool {
+        self.is_pending() && (self.is_expected || self.commands == 0)
+    }
+
+    /// Reports a large batch to the leader. It is the last of `commands` that are in flight.
+    pub(crate) fn charge(
+        &mut self,
+        queues: &Queues,
+        location: PartitionLocation,
+        calls: &[SendCall],
+        commands: usize,
+    ) {
+        let (queue, now) = (location.partition, Instant::now());
+        let messages: usize = calls.iter().map(|call| call.records.len()).sum();
+        let bytes: usize = calls.iter().map(|call| call.bytes).sum();
+        if self.is_pending()
+            || (messages < BATCH_MESSAGES_MIN && bytes < BATCH_BYTES_MIN)
+            || calls.iter().any(|call| call.is_stream || call.deadline < now + TIME_LEFT_MIN)
+            || !queues.node.supports(FeatureLevel::DELIVERY_PRIORITY)
+            || queues.has_urgent_sends(queue, Duration::ZERO)
+        {
+            return;
         }
+        let messages = u32::try_from(messages).unwrap_or(u32::MAX);
+        let request = call::AwaitDeliveries(queue.0, messages, DELAY_MS_MAX);
+        let node = Arc::clone(&queues.node);
+        self.response = Some(Box::pin(async move {
+            drop(node.read(location.shard, request, now + delay_max(), Routing::Forward).await);
+        }));
+        self.is_expected |= queues.pace(queue).is_some_and(|pace| pace.lock().has_backlog);
+        (self.commands, self.batch) = (commands, Some((now, messages)));
+    }
+
+    pub(crate) fn command_finished(&mut self) {
+        self.commands = self.commands.saturating_sub(1);
+        if let Some((started, messages)) = self.batch.take_if(|_| self.commands == 0) {
+            self.per_message = started.elapsed() / messages.max(1);
+        }
+    }
+
+    /// Waits until the delay ends. Cancel safe.
+    pub(crate) async fn end(&mut self, queues: &Queues, queue: PartitionId) {
+        let Some(response) = &mut self.response else { return };
+        while self.commands > 0 || !queues.has_urgent_sends(queue, self.per_message) {
+            if timeout(CHECK_INTERVAL, &mut *response).await.is_ok() {
+                break;
+            }
+        }
+        (self.response, self.is_expected) = (None, self.commands == 0);
     }
 }
 
@@ -218,45 +249,6 @@ impl Queues {
     pub(crate) fn pace(&self, queue: PartitionId) -> Option<Arc<Pace>> {
         let dispatchers = self.dispatchers.0.lock().expect("nothing panics under this lock");
         dispatchers.get(&queue).map(|dispatcher| Arc::clone(&dispatcher.pace))
-    }
-
-    /// Runs `store`, which stores `batch`, and returns when the next batch may be proposed.
-    pub(crate) async fn store_paced(
-        self: Arc<Self>,
-        location: PartitionLocation,
-        batch: PacedBatch,
-        mut store: BoxFuture<'static, ()>,
-    ) {
-        let queue = location.partition;
-        if batch.is_exempt || self.has_urgent_sends(queue, Duration::ZERO) {
-            return store.await;
-        }
-        if let Some(pace) = self.pace(queue) {
-            pace.await_prepared().await;
-        }
-        let is_small = batch.messages < BATCH_MESSAGES_MIN && batch.bytes < BATCH_BYTES_MIN;
-        if is_small || !self.node.supports(FeatureLevel::DELIVERY_PRIORITY) {
-            return store.await;
-        }
-        let messages = u32::try_from(batch.messages).unwrap_or(u32::MAX);
-        let request = call::AwaitDeliveries(queue.0, messages, DELAY_MS_MAX);
-        let started = Instant::now();
-        let deadline = started + delay_max();
-        // Ask during the write, so that a queue without consumers loses no time. Any response or
-        // error ends the delay.
-        let mut response =
-            pin!(self.node.read(location.shard, request, deadline, Routing::Forward));
-        tokio::select! {
-            biased;
-            () = &mut store => {}
-            _ = &mut response => return store.await,
-        }
-        let per_message = started.elapsed() / messages.max(1);
-        while !self.has_urgent_sends(queue, per_message) {
-            if timeout(CHECK_INTERVAL, &mut response).await.is_ok() {
-                return;
-            }
-        }
     }
 
     /// Whether a delay could make a send to `queue` time out, or exceed a limit of this node.

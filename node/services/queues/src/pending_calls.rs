@@ -1,8 +1,7 @@
 //! Buffers the requests to a queue while a Raft command is in flight, to combine them into the next
 //! one.
 //!
-//! A request to an idle queue is proposed at once. A queue has at most one Raft command in flight
-//! per kind of request (send or settle), so requests keep their order even if some are rejected.
+//! A request to an idle queue is proposed at once. `batcher` decides when the others follow.
 //!
 //! Memory: at most `broker.queues.waiting_max` buffered messages of each kind, each about 100 bytes
 //! plus its record. Records count against the node's memory limit for client requests.
@@ -10,6 +9,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::sync::{Mutex, MutexGuard};
+use std::task::{Context, Poll, Waker};
 
 use kontiki_storage::id::PartitionId;
 
@@ -32,9 +32,33 @@ pub(crate) struct PendingCalls<T>(Mutex<CallBuffer<T>>);
 pub(crate) struct CallBuffer<T> {
     /// The buffered requests of each queue. A queue is in this map exactly while it has a Raft
     /// command in flight.
-    queues: HashMap<PartitionId, VecDeque<T>>,
+    queues: HashMap<PartitionId, QueueCalls<T>>,
     /// Buffered messages over all queues.
     messages: usize,
+}
+
+struct QueueCalls<T> {
+    calls: VecDeque<T>,
+    size: Size,
+    /// The queue's task, and the size at which to wake it.
+    waiter: Option<(Size, Waker)>,
+}
+
+impl<T: BatchItem> QueueCalls<T> {
+    fn reaches(&self, wanted: Size) -> bool {
+        let Size { messages, bytes } = self.size;
+        !self.calls.is_empty() && (messages >= wanted.messages || bytes >= wanted.bytes)
+    }
+
+    /// Accounts for calls that were taken, and returns the number of their messages.
+    fn subtract<'a>(&mut self, taken: impl IntoIterator<Item = &'a T>) -> usize {
+        let before = self.size.messages;
+        for Size { messages, bytes } in taken.into_iter().map(BatchItem::size) {
+            self.size.messages -= messages;
+            self.size.bytes -= bytes;
+        }
+        before - self.size.messages
+    }
 }
 
 /// Whether a request to a queue is proposed now, buffered or rejected.
@@ -56,25 +80,47 @@ impl<T> Default for PendingCalls<T> {
 impl<T: BatchItem> CallBuffer<T> {
     pub(crate) fn admit(&mut self, queue: PartitionId, request: T, limit: usize) -> Admission<T> {
         let Some(waiting) = self.queues.get_mut(&queue) else {
-            self.queues.insert(queue, VecDeque::new());
+            let empty = QueueCalls { calls: VecDeque::new(), size: Size::default(), waiter: None };
+            self.queues.insert(queue, empty);
             return Admission::Propose(request);
         };
-        let messages = request.size().messages;
+        let Size { messages, bytes } = request.size();
         if self.messages + messages > limit {
             return Admission::Full;
         }
         self.messages += messages;
-        waiting.push_back(request);
+        waiting.size.messages += messages;
+        waiting.size.bytes += bytes;
+        waiting.calls.push_back(request);
+        let is_due = waiting.waiter.as_ref().is_some_and(|(wanted, _)| waiting.reaches(*wanted));
+        if let Some((_, task)) = waiting.waiter.take_if(|_| is_due) {
+            task.wake();
+        }
         Admission::Buffered
+    }
+
+    /// Ready if a queue has buffered requests with the `wanted` number of messages or of bytes.
+    pub(crate) fn poll_size(
+        &mut self,
+        queue: PartitionId,
+        wanted: Size,
+        context: &Context<'_>,
+    ) -> Poll<()> {
+        let Some(waiting) = self.queues.get_mut(&queue) else { return Poll::Pending };
+        if waiting.reaches(wanted) {
+            return Poll::Ready(());
+        }
+        waiting.waiter = Some((wanted, context.waker().clone()));
+        Poll::Pending
     }
 
     /// Takes as many buffered requests as fit in one Raft command. If there are none, marks the
     /// queue as idle.
     pub(crate) fn take(&mut self, queue: PartitionId, limit: Size) -> Vec<T> {
         let Some(waiting) = self.queues.get_mut(&queue) else { return Vec::new() };
-        let count = fitting(waiting.iter().map(BatchItem::size), limit);
-        let all: Vec<T> = waiting.drain(..count).collect();
-        self.messages -= all.iter().map(|request| request.size().messages).sum::<usize>();
+        let count = fitting(waiting.calls.iter().map(BatchItem::size), limit);
+        let all: Vec<T> = waiting.calls.drain(..count).collect();
+        self.messages -= waiting.subtract(&all);
         if all.is_empty() {
             self.queues.remove(&queue);
         }
@@ -88,9 +134,9 @@ impl<T: BatchItem> CallBuffer<T> {
         condition: impl Fn(&T) -> bool,
     ) -> VecDeque<T> {
         let Some(waiting) = self.queues.get_mut(&queue) else { return VecDeque::new() };
-        let (taken, kept): (VecDeque<T>, _) = waiting.drain(..).partition(condition);
-        *waiting = kept;
-        self.messages -= taken.iter().map(|request| request.size().messages).sum::<usize>();
+        let (taken, kept): (VecDeque<T>, _) = waiting.calls.drain(..).partition(condition);
+        waiting.calls = kept;
+        self.messages -= waiting.subtract(&taken);
         taken
     }
 
@@ -101,12 +147,11 @@ impl<T: BatchItem> CallBuffer<T> {
 
     /// Whether a buffered request to a queue matches `condition`.
     pub(crate) fn any(&self, queue: PartitionId, condition: impl Fn(&T) -> bool) -> bool {
-        self.queues.get(&queue).is_some_and(|waiting| waiting.iter().any(condition))
+        self.queues.get(&queue).is_some_and(|waiting| waiting.calls.iter().any(condition))
     }
 
     pub(crate) fn drop_queue(&mut self, queue: PartitionId) {
-        let dropped = self.queues.remove(&queue).unwrap_or_default();
-        self.messages -= dropped.iter().map(|request| request.size().messages).sum::<usize>();
+        self.messages -= self.queues.remove(&queue).map_or(0, |dropped| dropped.size.messages);
     }
 }
 

@@ -1,6 +1,8 @@
 //! Sends messages as one record batch with their delivery attributes. Calls that arrive while a
 //! batch is in flight are coalesced into the next batch.
 
+mod window;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +24,9 @@ use kontiki_storage::id::{Offset, PartitionId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use self::window::SendWindow;
 use crate::aliases;
-use crate::batcher::BatchedCall;
+use crate::batcher::{BatchTask, BatchedCall};
 use crate::calls::{SendCall, SendOptions};
 use crate::limits::{ID_BYTES_MAX, check_count};
 use crate::lookup::queue_error;
@@ -32,7 +35,6 @@ use crate::messages::message::{
     bytes_of, digest, group_hash,
 };
 use crate::messages::receipt::Ids;
-use crate::pacing::PacedBatch;
 use crate::pending_calls::PendingCalls;
 use crate::state::Queues;
 use crate::writer::{Written, write_each};
@@ -116,7 +118,7 @@ impl Queues {
         let (responder, mut response) = oneshot::channel();
         let (claim, router) = (Claim::default(), self.node.router.clone());
         let started = records.and_then(|(records, attributes, aliases)| {
-            let (claim, position) = (claim.clone(), position.clone());
+            let (claim, position) = (Some(claim.clone()), position.clone());
             let call = SendCall {
                 records,
                 attributes,
@@ -268,43 +270,33 @@ impl BatchedCall for SendCall {
         &queues.sends
     }
 
-    fn propose(
-        queues: Arc<Queues>,
-        location: PartitionLocation,
-        all: Vec<Self>,
-    ) -> BoxFuture<'static, ()> {
-        let batch = PacedBatch::of(&all);
-        let store = Box::pin(store_all(Arc::clone(&queues), location, all));
-        Box::pin(queues.store_paced(location, batch, store))
+    fn serve(task: BatchTask<Self>, first: Self) -> BoxFuture<'static, ()> {
+        Box::pin(SendWindow::new(task, first).run())
     }
 }
 
-async fn store_all(queues: Arc<Queues>, location: PartitionLocation, all: Vec<SendCall>) {
-    let now = Instant::now();
-    let all: Vec<_> =
-        all.into_iter().filter_map(|call| call.start(&queues, location, now)).collect();
-    if all.is_empty() {
-        return;
-    }
-    let written = match queues.batch_write(location, &all) {
-        Ok(write) => queues.write(location, vec![write], &all).await.swap_remove(0),
-        Err(error) => Err(error),
-    };
+/// Responds to the calls of one batch. If it was rejected, no other command may be in flight.
+async fn finish_calls(
+    queues: &Queues,
+    location: PartitionLocation,
+    all: Vec<SendCall>,
+    written: Written,
+) {
     match &position_of(written) {
         // The merged batch was rejected. Retry each send request on its own, so that a bad one does
         // not fail the others.
         Err(error) if all.len() > 1 && may_be_message_error(error) => {
-            Box::pin(store_each(&queues, location, all)).await;
+            Box::pin(store_each(queues, location, all)).await;
         }
         Err(error) => {
             let failed = all.into_iter().map(|parcel| (parcel, error.clone())).collect();
-            Box::pin(fail_calls(&queues, location, failed)).await;
+            Box::pin(fail_calls(queues, location, failed)).await;
         }
         Ok(enqueued) => {
             let mut first = 0;
             for parcel in all {
                 let count = parcel.count();
-                parcel.respond(&queues, location, Ok(enqueued), first);
+                parcel.respond(queues, location, Ok(enqueued), first);
                 first += count;
             }
         }
@@ -377,9 +369,10 @@ impl SendCall {
 
     /// Returns the call if it may be proposed. Fails it if it is too late, or if it would overtake
     /// an earlier message that its gateway will retry.
-    fn start(self, queues: &Queues, location: PartitionLocation, now: Instant) -> Option<Self> {
+    fn start(mut self, queues: &Queues, location: PartitionLocation, now: Instant) -> Option<Self> {
+        let is_canceled = self.claim.take().is_some_and(|claim| !claim.take());
         let allowed = match &self.position {
-            _ if !self.claim.take() || self.deadline <= now => {
+            _ if is_canceled || self.deadline <= now => {
                 Err(queues.node.router.no_leader(location.shard))
             }
             Some(position) => position.attempt.check(Some(location.topic), position.number),

@@ -1,11 +1,13 @@
 //! Settles leases (acknowledge, release, reject) or extends them. Calls that arrive while a command
 //! is in flight are coalesced into the next command.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use kontiki_shards::{Code, Error, Kind, PartitionLocation};
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::catalog::{Catalog, FeatureLevel};
 use kontiki_state::queue::{
     self, CLASS_BYTES_MAX, Command, ERROR_BYTES_MAX, FailureReport, Reply, Settlement, is_class,
 };
@@ -14,7 +16,7 @@ use kontiki_state::rejection::{Rejection, TransactionRejection};
 use kontiki_storage::id::PartitionId;
 use tokio::sync::oneshot;
 
-use crate::batcher::BatchedCall;
+use crate::batcher::{BatchTask, BatchedCall};
 use crate::calls::SettleCall;
 use crate::limits::check_count;
 use crate::lookup::{queue_error, unexpected_reply};
@@ -195,13 +197,42 @@ impl BatchedCall for SettleCall {
         &queues.settlements
     }
 
-    fn propose(
-        queues: Arc<Queues>,
-        location: PartitionLocation,
-        all: Vec<Self>,
-    ) -> BoxFuture<'static, ()> {
-        Box::pin(settle_all(queues, location, all))
+    fn serve(task: BatchTask<Self>, first: Self) -> BoxFuture<'static, ()> {
+        Box::pin(serve_settlements(task, first))
     }
+}
+
+async fn serve_settlements(mut task: BatchTask<SettleCall>, first: SettleCall) {
+    let (mut calls, mut in_flight) = (vec![first], VecDeque::new());
+    while !calls.is_empty() {
+        let (queues, location) = (&task.queues, task.location);
+        let mut settled = Box::pin(settle_all(Arc::clone(queues), location, calls));
+        // The first poll proposes the command. Afterwards only the oldest is polled, so that the
+        // commands follow a move one by one.
+        if settled.as_mut().now_or_never().is_none() {
+            in_flight.push_back(settled);
+        }
+        let mut is_moving = false;
+        while let Some(oldest) = in_flight.front_mut() {
+            tokio::select! {
+                biased;
+                () = oldest => drop(in_flight.pop_front()),
+                () = task.next_is_due(false), if !is_moving => {
+                    is_moving = queues.node.catalog.read(|it| may_be_refused(it, location));
+                    if !is_moving {
+                        break;
+                    }
+                }
+            }
+        }
+        calls = task.next();
+    }
+}
+
+/// Whether a move may refuse the commands that were sent to `location`.
+fn may_be_refused(catalog: &Catalog, location: PartitionLocation) -> bool {
+    let last = catalog.partition_move(location.partition);
+    last.is_some_and(|it| !it.is_finished() || it.host() != location.shard)
 }
 
 async fn settle_all(queues: Arc<Queues>, location: PartitionLocation, mut all: Vec<SettleCall>) {

@@ -1,26 +1,28 @@
 //! Proposes the writes of send calls, and repeats them after a lost response.
 //!
-//! Only a partition's batch task (see `batcher`) may call [`Queues::write`], because a
+//! Only a partition's batch task (see `batcher`) may call [`Queues::start_write`], because a
 //! [`WriteOnce`] command supersedes the node's earlier ones for that partition.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, ProposeOptions, Retries};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{
-    Attributes, Command, ConsumerWakeup, Enqueue, EnqueueReply, Reply, Write, WriteOnce,
+    Attributes, Command, ConsumerWakeup, Enqueue, EnqueueReply, Predecessor, Reply, Write,
+    WriteOnce,
 };
 use kontiki_state::{partition, shard};
 use tokio::time::{Instant, sleep};
 
 use crate::calls::SendCall;
-use crate::lookup::destination;
+use crate::lookup::{destination, unexpected_reply};
 use crate::state::Queues;
 
-/// Pause before a command with an unknown outcome is proposed again.
+/// The pause between the repeats of a command with an unknown outcome.
 const REPEAT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The source of the ids of this process's commands.
@@ -39,58 +41,101 @@ impl Writer {
 /// The position of a stored batch; `None` if it was spilled.
 pub(crate) type Written = Result<Option<EnqueueReply>, Error>;
 
+/// The result of each write of a command, or the error of the whole command.
+pub(crate) type WriteReply = Result<Vec<Written>, Error>;
+
+/// Writes that have been proposed.
+pub(crate) struct PendingWrite {
+    pub(crate) reply: BoxFuture<'static, WriteReply>,
+    /// The command and its payloads, if the feature level allows repeats.
+    repeatable: Option<(WriteOnce, Vec<Bytes>)>,
+    count: usize,
+}
+
+impl PendingWrite {
+    pub(crate) fn sequence(&self) -> Option<u64> {
+        self.repeatable.as_ref().map(|(command, _)| command.sequence)
+    }
+
+    pub(crate) fn has_predecessor(&self) -> bool {
+        self.repeatable.as_ref().is_some_and(|(command, _)| command.predecessor.is_some())
+    }
+}
+
 impl Queues {
-    /// Proposes the writes of `calls` in order, each with its payload. Returns one result for each.
-    pub(crate) async fn write(
+    /// Proposes the writes of `calls` in order, each with its payload.
+    pub(crate) fn start_write(
         &self,
         location: PartitionLocation,
         writes: Vec<(Write, Bytes)>,
         calls: &[SendCall],
-    ) -> Vec<Written> {
+        predecessor: Option<Predecessor>,
+    ) -> PendingWrite {
         let deadline = calls.iter().map(|call| call.deadline).max();
-        let Some(deadline) = deadline.filter(|_| !writes.is_empty()) else { return Vec::new() };
-        if !self.node.supports(FeatureLevel::IDEMPOTENT_PUBLISH) {
+        let (deadline, count) = (deadline.unwrap_or_else(Instant::now), writes.len());
+        if count == 0 || !self.node.supports(FeatureLevel::IDEMPOTENT_PUBLISH) {
             let propose = |(write, payload)| self.write_plain(location, write, payload, deadline);
-            return join_all(writes.into_iter().map(propose)).await;
+            let reply = join_all(writes.into_iter().map(propose)).map(Ok).boxed();
+            return PendingWrite { reply, repeatable: None, count };
         }
         let (writes, payloads): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
-        let command = Command::WriteOnce(WriteOnce {
+        let command = WriteOnce {
             partition: location.partition,
             node: self.node.id,
             process: self.writer.process,
             sequence: self.writer.sequence.fetch_add(1, Ordering::Relaxed),
             writes,
-        });
-        let brings = command.consumer_wakeup();
-        let command = shard::Command::from(command).encode();
-        let propose = |deadline| {
-            let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
-            let options = ProposeOptions { brings, ..options };
-            let shard = self.node.shard_of(location.partition, location.shard);
-            self.node.call(shard, command.clone(), payloads.clone(), options)
+            predecessor,
         };
-        let mut reply = propose(deadline).await;
-        while reply.as_ref().is_err_and(|error| error.kind == Kind::Unknown)
+        let reply = self.write_once(location, command.clone(), payloads.clone(), deadline);
+        PendingWrite { reply, repeatable: Some((command, payloads)), count }
+    }
+
+    fn write_once(
+        &self,
+        location: PartitionLocation,
+        command: WriteOnce,
+        payloads: Vec<Bytes>,
+        deadline: Instant,
+    ) -> BoxFuture<'static, WriteReply> {
+        let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
+        let shard = self.node.shard_of(location.partition, location.shard);
+        let reply =
+            self.node.call_queue_with(shard, Command::WriteOnce(command), payloads, options);
+        Box::pin(reply.map(|reply| {
+            let reply = reply?;
+            let Reply::Written(results) = reply else { return Err(unexpected_reply(&reply)) };
+            Ok(results.into_iter().map(|result| result.map_err(Error::from)).collect())
+        }))
+    }
+
+    /// Returns the result of each write, after repeating the command while that is unknown and a
+    /// caller waits for it. All earlier commands must be finished.
+    pub(crate) async fn finish_write(
+        &self,
+        location: PartitionLocation,
+        write: PendingWrite,
+        mut reply: WriteReply,
+        calls: &[SendCall],
+    ) -> Vec<Written> {
+        while let Some((command, payloads)) = &write.repeatable
+            && reply.as_ref().is_err_and(|error| error.kind == Kind::Unknown)
             && calls.iter().any(SendCall::awaits_outcome)
             && !self.node.is_stopping()
             && destination(&self.node.catalog, location.topic).is_some()
         {
             self.fail_expired_sends(location);
-            sleep(REPEAT_PAUSE).await;
+            // The predecessor may have been given up, and would then cause a refusal each time.
+            let command = WriteOnce { predecessor: None, ..command.clone() };
+            let deadline = self.node.default_deadline();
             // The failure of a repeat says nothing about the first proposal.
-            match propose(self.node.default_deadline()).await {
+            match self.write_once(location, command, payloads.clone(), deadline).await {
                 Ok(repeated) => reply = Ok(repeated),
                 Err(error) if error.code == Code::SHARD_HALTED => break,
-                Err(_) => {}
+                Err(_) => sleep(REPEAT_PAUSE).await,
             }
         }
-        match reply {
-            Ok(shard::Reply::Queue(Reply::Written(results))) => {
-                results.into_iter().map(|result| result.map_err(Error::from)).collect()
-            }
-            Ok(other) => vec![Err(unexpected(&other)); payloads.len()],
-            Err(error) => vec![Err(error); payloads.len()],
-        }
+        reply.unwrap_or_else(|error| vec![Err(error); write.count])
     }
 
     /// Fails the buffered sends whose deadline has passed, so that they free their memory while the
@@ -116,7 +161,8 @@ impl Queues {
         let command: shard::Command = match write {
             Write::Enqueue(enqueue) => {
                 options.retries = self.plain_retries(&enqueue, deadline);
-                options.brings = Some(ConsumerWakeup::Messages(enqueue.queue));
+                options.brings =
+                    Some(ConsumerWakeup::Messages(enqueue.queue, enqueue.header.record_count));
                 Command::Enqueue(enqueue).into()
             }
             Write::Spill(enqueue) => Command::Spill(enqueue).into(),
@@ -158,7 +204,9 @@ pub(crate) async fn write_each(
 ) -> Vec<Written> {
     let mut writes = Vec::new();
     let built: Vec<_> = calls.iter().map(|call| build(call).map(|it| writes.push(it))).collect();
-    let mut written = queues.write(location, writes, calls).await.into_iter();
+    let mut write = queues.start_write(location, writes, calls, None);
+    let reply = (&mut write.reply).await;
+    let mut written = queues.finish_write(location, write, reply, calls).await.into_iter();
     let mut next = |()| written.next().expect("each write has a result");
     built.into_iter().map(|built| built.and_then(&mut next)).collect()
 }

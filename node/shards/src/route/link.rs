@@ -108,6 +108,10 @@ impl Link {
         self.stream.peer.is_usable(router)
     }
 
+    pub(super) fn is_half_free(&self) -> bool {
+        self.requests.is_half_free() && self.bytes.is_half_free()
+    }
+
     /// Adds a proposal to the round, or fails it as throttled.
     pub(super) fn send(&self, router: &Router, window: &mut Window, mut proposal: Proposal) {
         let (options, bytes) = (&router.0.options, proposal.request.bytes());
@@ -203,6 +207,10 @@ impl Stream {
             timeout_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
             ack: 0,
             brings: request.options.brings.map(wire),
+            message_count: match request.options.brings {
+                Some(ConsumerWakeup::Messages(_, count)) => count,
+                Some(ConsumerWakeup::Unblocked(_)) | None => 0,
+            },
             round: window.unchecked_round(),
         };
         window.record_sent(proposal);
@@ -212,7 +220,7 @@ impl Stream {
 
 fn wire(brings: ConsumerWakeup) -> propose_request::Brings {
     match brings {
-        ConsumerWakeup::Messages(queue) => propose_request::Brings::Messages(queue.0),
+        ConsumerWakeup::Messages(queue, _) => propose_request::Brings::Messages(queue.0),
         ConsumerWakeup::Unblocked(queue) => propose_request::Brings::Turns(queue.0),
     }
 }

@@ -92,6 +92,14 @@ impl Window {
         self.sent.is_empty() && self.unsent.is_empty()
     }
 
+    pub(super) fn round_commands(&self) -> usize {
+        self.sent.len() + self.unsent.len()
+    }
+
+    pub(super) fn round_bytes(&self) -> usize {
+        self.sent.values().chain(&self.unsent).map(|it| it.request.bytes()).sum()
+    }
+
     /// Whether a lost response would leave a caller with an unknown outcome.
     pub(super) fn needs_responses(&self) -> bool {
         self.sent.iter().any(|(number, it)| it.is_unsafe() && !self.lost.contains_key(number))

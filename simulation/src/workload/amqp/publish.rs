@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use amq_protocol::protocol::{AMQPClass, basic, confirm};
 use kontiki_client::v1::{self, ErrorKind};
@@ -47,7 +48,10 @@ async fn publish_on_connection(
     let before = *number;
     record_call(context, AmqpCall::Open(RecordName { client: context.id.0, number: before + 1 }));
     while !context.stopped() && context.rng.random_bool(0.95) {
+        // With gaps, the messages become separate commands that are in flight together.
+        let gap_ms = [0, 3, 20][context.rng.random_range(0..3)];
         for _ in 0..context.rng.random_range(1..6) {
+            tokio::time::sleep(Duration::from_millis(gap_ms)).await;
             *number += 1;
             let message = RecordName { client: context.id.0, number: *number };
             let body = record::value(message, context.sizes, &mut context.rng);

@@ -5,16 +5,16 @@
 //! an unknown outcome itself, unless the node stops, the shard halts or the feature level is too
 //! low.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
 use kontiki_broker::exchanges::{Publication, Publish, PublishAttempt};
 use kontiki_broker::options::bounds::TIMEOUT_MS_DEFAULT;
 use kontiki_broker::queues::{MESSAGES_MAX, NewMessage};
 use kontiki_broker::requests::Reply;
-use kontiki_broker::{Code, Error, FeatureLevel, Kind};
+use kontiki_broker::{Code, Error, FeatureLevel, Kind, Publisher};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::command::{Content, Cost};
@@ -98,83 +98,132 @@ impl PendingPublish {
     }
 }
 
-/// Stores the messages, with retries, and returns them with their final outcomes.
-pub(super) async fn store(
-    conn: Arc<ConnectionContext>,
-    mut entries: Vec<PendingPublish>,
-    confirms: bool,
-) -> Vec<PendingPublish> {
-    let (started_at, mut blocked) = (Instant::now(), None);
-    let (mut chunk_max, mut attempt) = (MESSAGES_MAX, Arc::<PublishAttempt>::default());
-    loop {
-        let host = conn.host();
-        let may_duplicate = !host.session().has_feature_level(FeatureLevel::IDEMPOTENT_PUBLISH);
-        let mut round = StoreRound { host, confirms, may_duplicate, retry_cause: None };
-        let (replies, mut others): (Vec<_>, _) = (entries.iter_mut().enumerate())
-            .filter(|(_, entry)| matches!(entry.outcome, PublishOutcome::Pending))
-            .partition(|(_, entry)| entry.reply_address().is_some());
-        {
-            let mut published = pin!(round.publish(&attempt, &mut others, chunk_max));
-            if timeout(REQUEST_TIMEOUT + BLOCKED_THRESHOLD, &mut published).await.is_err() {
-                blocked.get_or_insert_with(|| conn.block("waiting for the leader of a queue"));
-                published.await;
-            }
-        }
-        for (_, reply) in replies {
-            Box::pin(round.reply(reply)).await;
-        }
-        let Some(error) = round.retry_cause else { return entries };
-        attempt = attempt.retry();
-        let backoff = Duration::from_millis(error.retry_after_ms.max(BACKOFF_MS_MIN).into());
-        if started_at.elapsed() + backoff >= BLOCKED_THRESHOLD {
-            blocked.get_or_insert_with(|| conn.block(&error.detail));
-        }
-        // Retry with smaller requests, in case the size exceeded a limit of the node.
-        chunk_max = chunk_max.div_ceil(4);
-        sleep(backoff).await;
-    }
-}
-
-struct StoreRound {
-    host: Arc<VirtualHost>,
-    confirms: bool,
-    /// Whether a message without confirms is retried after an unknown outcome.
-    may_duplicate: bool,
+/// Consecutive messages of a channel, after an attempt to store them.
+pub(super) struct Batch {
+    pub(super) entries: Vec<PendingPublish>,
+    /// The number of the first message in its attempt.
+    first: usize,
+    started_at: Instant,
     /// The error that requires another attempt, if any.
     retry_cause: Option<Error>,
 }
 
+impl Batch {
+    pub(super) fn new(first: usize, entries: Vec<PendingPublish>) -> Self {
+        Self { entries, first, started_at: Instant::now(), retry_cause: None }
+    }
+
+    /// Whether a message must be retried, or closes the channel.
+    pub(super) fn has_failure(&self) -> bool {
+        self.retry_cause.is_some()
+            || self.entries.iter().any(|it| matches!(it.outcome, PublishOutcome::Failed(_)))
+    }
+
+    /// Adds the next batch of the same attempt.
+    pub(super) fn append(&mut self, mut next: Self) {
+        self.entries.append(&mut next.entries);
+        self.retry_cause = self.retry_cause.take().or(next.retry_cause);
+    }
+}
+
+/// One attempt to store batches. A message that must be retried also fails the later ones for its
+/// destination, in all of these batches.
+pub(super) struct StoreRound {
+    conn: Arc<ConnectionContext>,
+    host: Arc<VirtualHost>,
+    publisher: Publisher,
+    attempt: Arc<PublishAttempt>,
+    confirms: bool,
+    /// Whether a message without confirms is retried after an unknown outcome.
+    may_duplicate: bool,
+}
+
 impl StoreRound {
-    /// Publishes messages, each with its position in the batch.
-    async fn publish(
-        &mut self,
-        attempt: &Arc<PublishAttempt>,
-        entries: &mut [(usize, &mut PendingPublish)],
+    pub(super) fn new(
+        conn: &Arc<ConnectionContext>,
+        attempt: Arc<PublishAttempt>,
+        confirms: bool,
+    ) -> Arc<Self> {
+        let (conn, host) = (Arc::clone(conn), conn.host());
+        let may_duplicate = !host.session().has_feature_level(FeatureLevel::IDEMPOTENT_PUBLISH);
+        let publisher = host.session().publisher().for_attempt(Arc::clone(&attempt));
+        Arc::new(Self { conn, host, publisher, attempt, confirms, may_duplicate })
+    }
+
+    /// As [`Publisher::batch_interval`]. New credentials need a new round.
+    pub(super) fn batch_interval(&self, in_flight: usize) -> Option<Duration> {
+        let is_current = Arc::ptr_eq(&self.host, &self.conn.host());
+        self.publisher.batch_interval(in_flight).filter(|_| is_current)
+    }
+
+    /// Retries until all messages have final outcomes. No other batch may be in flight.
+    pub(super) async fn retry(mut self: Arc<Self>, mut batch: Batch) -> Batch {
+        let conn = Arc::clone(&self.conn);
+        let (mut chunk_max, mut blocked) = (MESSAGES_MAX, None);
+        while let Some(error) = batch.retry_cause.take() {
+            let backoff = Duration::from_millis(error.retry_after_ms.max(BACKOFF_MS_MIN).into());
+            if batch.started_at.elapsed() + backoff >= BLOCKED_THRESHOLD {
+                blocked.get_or_insert_with(|| conn.block(&error.detail));
+            }
+            // Retry with smaller requests, in case the size exceeded a limit of the node.
+            chunk_max = chunk_max.div_ceil(4);
+            sleep(backoff).await;
+            self = Self::new(&conn, self.attempt.retry(), self.confirms);
+            batch = Arc::clone(&self).store(batch, chunk_max).await;
+        }
+        batch
+    }
+
+    /// Tries to store the pending messages. Their order is fixed when this function returns.
+    pub(super) fn store(
+        self: Arc<Self>,
+        mut batch: Batch,
         chunk_max: usize,
-    ) {
-        let publisher = self.host.session().publisher().for_attempt(Arc::clone(attempt));
-        let mut calls = Vec::new();
-        for run in entries.chunk_by_mut(|(_, one), (_, next)| one.exchange() == next.exchange()) {
-            for call in run.chunks_mut(chunk_max) {
-                let (first, exchange) = (call[0].0, self.host.native(call[0].1.exchange()));
-                let messages = (call.iter_mut())
-                    .map(|(number, entry)| Publication { number: *number, ..entry.publication() })
-                    .collect();
-                let published =
-                    publisher.publish(Publish { exchange, messages, timeout: REQUEST_TIMEOUT });
-                // All calls run in this task, so the next one cannot start before this is recorded.
-                let record = move |error: &Error| attempt.fail_all(first, error);
-                calls.push(async move { (call, published.await.inspect_err(record)) });
+    ) -> BoxFuture<'static, Batch> {
+        let (first, entries) = (batch.first, &mut batch.entries);
+        let (replies, others): (Vec<_>, Vec<_>) = (0..entries.len())
+            .filter(|at| matches!(entries[*at].outcome, PublishOutcome::Pending))
+            .partition(|at| entries[*at].reply_address().is_some());
+        let runs =
+            others.chunk_by(|one, next| entries[*one].exchange() == entries[*next].exchange());
+        let chunks: Vec<_> = runs.flat_map(|run| run.chunks(chunk_max)).collect();
+        let calls = join_all(chunks.into_iter().map(|chunk| {
+            let exchange = self.host.native(entries[chunk[0]].exchange());
+            let message =
+                |at: &usize| Publication { number: first + at, ..entries[*at].publication() };
+            let messages = chunk.iter().map(message).collect();
+            let published =
+                self.publisher.publish(Publish { exchange, messages, timeout: REQUEST_TIMEOUT });
+            let (attempt, number, count) =
+                (Arc::clone(&self.attempt), first + chunk[0], chunk.len());
+            // All calls run in one task, so the next one cannot start before this is recorded.
+            published
+                .map(move |it| (count, it.inspect_err(|error| attempt.fail_all(number, error))))
+        }));
+        Box::pin(async move {
+            let mut others = others.into_iter();
+            for (count, published) in self.block_if_slow(calls).await {
+                for (index, at) in others.by_ref().take(count).enumerate() {
+                    let entry = &mut batch.entries[at];
+                    entry.outcome = match published.as_ref().and_then(|each| each[index].as_ref()) {
+                        Ok(_) => PublishOutcome::Stored,
+                        Err(error) => self.classify_error(entry, error, &mut batch.retry_cause),
+                    };
+                }
             }
-        }
-        for (call, published) in join_all(calls).await {
-            for (at, (_, entry)) in call.iter_mut().enumerate() {
-                entry.outcome = match published.as_ref().and_then(|each| each[at].as_ref()) {
-                    Ok(_) => PublishOutcome::Stored,
-                    Err(error) => self.classify_error(entry, error),
-                };
+            for at in replies {
+                Box::pin(self.reply(&mut batch.entries[at])).await;
             }
+            batch
+        })
+    }
+
+    async fn block_if_slow<F: Future + Unpin>(&self, mut calls: F) -> F::Output {
+        if let Ok(results) = timeout(REQUEST_TIMEOUT + BLOCKED_THRESHOLD, &mut calls).await {
+            return results;
         }
+        let _blocked = self.conn.block("waiting for the leader of a queue");
+        calls.await
     }
 
     /// Sends a direct reply. Replies are delivered at most once.
@@ -190,7 +239,12 @@ impl StoreRound {
     }
 
     /// Maps a publish error to an outcome.
-    fn classify_error(&mut self, entry: &mut PendingPublish, error: &Error) -> PublishOutcome {
+    fn classify_error(
+        &self,
+        entry: &mut PendingPublish,
+        error: &Error,
+        retry_cause: &mut Option<Error>,
+    ) -> PublishOutcome {
         let is_retried = match error.kind {
             Kind::NotFound if error.code == Code::RETURNED => return PublishOutcome::Returned,
             Kind::Throttled if error.code.is_state_machine_code() => {
@@ -218,7 +272,7 @@ impl StoreRound {
             }
             entry.duplicates += 1;
         }
-        self.retry_cause.get_or_insert_with(|| error.clone());
+        retry_cause.get_or_insert_with(|| error.clone());
         PublishOutcome::Pending
     }
 }

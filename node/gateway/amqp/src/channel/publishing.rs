@@ -1,15 +1,20 @@
 //! The publish pipeline of a channel, with publisher confirms and returns.
 //!
-//! One batch is stored at a time; messages that arrive meanwhile form the next batch. A single
-//! message is sent without delay, and one `basic.ack` confirms a whole batch.
+//! Several batches are stored at a time, and confirmed in order. After a failure, those in flight
+//! are retried as one batch before any other starts. `amqp.unconfirmed_bytes_max` bounds them.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use amq_protocol::protocol::basic;
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use kontiki_broker::queues::MESSAGES_MAX;
+use tokio::time::{Instant, timeout_at};
 
-use super::publish_batch::{self, PendingPublish, PublishOutcome};
+use super::publish_batch::{Batch, PendingPublish, PublishOutcome, StoreRound};
 use crate::command::{Content, Cost};
 use crate::context::ConnectionContext;
 use crate::topology::AmqpError;
@@ -23,8 +28,14 @@ pub(super) struct PublishPipeline {
     conn: Arc<ConnectionContext>,
     channel: u16,
     pending: VecDeque<PendingPublish>,
-    /// The in-flight batch: its message count and the future that stores it.
-    in_flight: Option<(usize, BoxFuture<'static, Vec<PendingPublish>>)>,
+    /// The memory of `pending`.
+    pending_bytes: usize,
+    in_flight: FuturesOrdered<BoxFuture<'static, Batch>>,
+    /// The numbers of the messages in flight.
+    numbers: Range<usize>,
+    /// The attempt of the batches in flight; `None` while they are being retried.
+    round: Option<Arc<StoreRound>>,
+    last_start: Instant,
     /// Caches the permission check within one batch: the last publish that passed it. Later
     /// publishes to the same exchange skip the check.
     checked: Option<Arc<basic::Publish>>,
@@ -40,7 +51,11 @@ impl PublishPipeline {
             conn: Arc::clone(conn),
             channel,
             pending: VecDeque::new(),
-            in_flight: None,
+            pending_bytes: 0,
+            in_flight: FuturesOrdered::new(),
+            numbers: 0..0,
+            round: None,
+            last_start: Instant::now(),
             checked: None,
             confirmed: None,
             has_failed: false,
@@ -49,7 +64,7 @@ impl PublishPipeline {
 
     /// Returns the number of messages that are not stored yet.
     pub(super) fn len(&self) -> usize {
-        self.pending.len() + self.in_flight.as_ref().map_or(0, |(count, _)| *count)
+        self.pending.len() + self.numbers.len()
     }
 
     /// Validates and authorizes a `basic.publish`.
@@ -76,39 +91,86 @@ impl PublishPipeline {
     }
 
     pub(super) fn add(&mut self, entries: impl IntoIterator<Item = PendingPublish>) {
-        self.pending.extend(entries);
+        for entry in entries {
+            self.pending_bytes += entry.cost.memory.bytes();
+            self.pending.push_back(entry);
+        }
     }
 
-    /// Starts storing the next batch of publishes, unless one is in flight.
+    /// Returns when the next batch may start; `None` if another must complete first.
+    fn next_start(&self) -> Option<Instant> {
+        let next = self.pending.front()?;
+        if self.in_flight.is_empty() {
+            return Some(self.last_start);
+        }
+        // A direct reply bypasses the queues, so only waiting keeps it behind earlier messages.
+        let round = self.round.as_ref().filter(|_| next.reply_address().is_none())?;
+        let interval = round.batch_interval(self.in_flight.len())?;
+        let is_full = self.pending_bytes >= BATCH_BYTES_MAX;
+        Some(if is_full { self.last_start } else { self.last_start + interval })
+    }
+
+    /// Starts storing the next batch of publishes, if it is due.
     pub(super) fn start(&mut self) {
-        if self.in_flight.is_some() || self.pending.is_empty() {
+        if self.next_start().is_none_or(|due| due > Instant::now()) {
             return;
         }
-        let mut bytes = 0;
-        let last = self.pending.iter().position(|entry| {
-            bytes += entry.cost.memory.bytes();
-            bytes >= BATCH_BYTES_MAX
-        });
-        let entries: Vec<PendingPublish> = match last.filter(|last| last + 1 < self.pending.len()) {
-            Some(last) => self.pending.drain(..=last).collect(),
-            None => std::mem::take(&mut self.pending).into(),
+        let (mut bytes, is_first) = (0, self.in_flight.is_empty());
+        let fits = |entry: &&PendingPublish| {
+            let fits = bytes < BATCH_BYTES_MAX && (is_first || entry.reply_address().is_none());
+            bytes += if fits { entry.cost.memory.bytes() } else { 0 };
+            fits
         };
-        let (conn, confirms) = (Arc::clone(&self.conn), self.confirmed.is_some());
-        self.in_flight =
-            Some((entries.len(), Box::pin(publish_batch::store(conn, entries, confirms))));
-        self.checked = None;
+        let count = self.pending.iter().take_while(fits).count();
+        let entries = match count < self.pending.len() {
+            true => self.pending.drain(..count).collect(),
+            false => std::mem::take(&mut self.pending).into(),
+        };
+        let begin = || StoreRound::new(&self.conn, Arc::default(), self.confirmed.is_some());
+        let round = Arc::clone(self.round.get_or_insert_with(begin));
+        self.in_flight.push_back(round.store(Batch::new(self.numbers.end, entries), MESSAGES_MAX));
+        self.numbers.end += count;
+        self.pending_bytes -= bytes;
+        (self.last_start, self.checked) = (Instant::now(), None);
     }
 
-    /// Waits until the batch in flight is stored, then sends its publisher confirms and
-    /// `basic.return` frames. Cancel safe.
+    /// Waits until the oldest batch is stored or the next one is due. Sends the publisher confirms
+    /// and `basic.return` frames of the stored batches. Cancel safe.
     pub(super) async fn complete_batch(&mut self) -> Result<(), AmqpError> {
-        let Some((_, in_flight)) = &mut self.in_flight else { return std::future::pending().await };
-        let entries = in_flight.await;
-        self.in_flight = None;
+        if self.in_flight.is_empty() {
+            return std::future::pending().await;
+        }
+        let oldest = match self.next_start() {
+            None => self.in_flight.next().await,
+            Some(due) if due <= Instant::now() => self.take_completed(),
+            Some(due) => timeout_at(due, self.in_flight.next()).await.unwrap_or(None),
+        };
+        let Some(mut batch) = oldest else { return Ok(()) };
+        while let Some(next) = self.take_completed() {
+            batch.append(next);
+        }
+        if let Some(round) = self.round.take_if(|_| batch.has_failure()) {
+            let mut later = std::mem::take(&mut self.in_flight);
+            self.in_flight.push_back(Box::pin(async move {
+                while let Some(next) = later.next().await {
+                    batch.append(next);
+                }
+                round.retry(batch).await
+            }));
+            return Ok(());
+        }
+        self.numbers.start += batch.entries.len();
+        if self.in_flight.is_empty() {
+            (self.round, self.numbers) = (None, 0..0);
+        }
         let mut frames = Frames::new(self.channel);
-        let result = self.write_confirms(&entries, &mut frames);
+        let result = self.write_confirms(&batch.entries, &mut frames);
         self.conn.output.respond(frames);
-        result.inspect_err(|_| self.pending.clear())
+        result.inspect_err(|_| (self.pending, self.pending_bytes) = (VecDeque::new(), 0))
+    }
+
+    fn take_completed(&mut self) -> Option<Batch> {
+        self.in_flight.next().now_or_never().flatten()
     }
 
     /// Waits until all of the channel's pending publishes are stored and confirmed.

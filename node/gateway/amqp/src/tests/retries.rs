@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use kontiki_broker::FeatureLevel;
 use kontiki_broker::exchanges::{Publication, Publish};
 use kontiki_broker::queues::Create;
-use kontiki_broker::testing::{self, Disk};
+use kontiki_broker::testing::{self, Device, Disk};
 
 use super::client::{table, text};
 use super::node::TestNode;
@@ -72,4 +72,30 @@ async fn a_message_does_not_overtake_those_that_must_be_retried() {
     let stored: Vec<_> = results.into_iter().map(|call| call.unwrap()[0].is_ok()).collect();
     assert_eq!(stored, [true, true, false, false]);
     assert_eq!(client.declare("q", &[]).await, 601);
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_in_flight_are_retried_once_and_in_order() {
+    let disk = Disk::new();
+    let node = TestNode::run(testing::start(&disk, 1_800_000_000_000), Options::default()).await;
+    let (queue, settings) = ("slow".to_owned(), [("send_rate_max".into(), "2".into())].into());
+    let create = Create { queue, settings, validate_only: false, if_not_exists: false };
+    node.session().create_queue(create).await.unwrap();
+    let mut client = node.connect().await;
+    let cc = table(&[("CC", AMQPValue::FieldArray(vec![text("slow")].into()))]);
+    let bodies = ["1", "2", "3", "4", "5", "6", "7", "8", "9"];
+    // The rate limit admits messages again while a batch that it has refused is still in flight.
+    disk.faults().set_sync_delay(Device::Rows, Duration::from_millis(400));
+    for body in bodies {
+        client.publish_with("q", BasicProperties::default().with_headers(cc.clone()), body).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    disk.faults().set_sync_delay(Device::Rows, Duration::ZERO);
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    for queue in ["q", "slow"] {
+        let mut reader = node.connect().await;
+        reader.consume(queue, &[]).await;
+        reader.expect(&bodies).await;
+        reader.expect_no_frame().await;
+    }
 }

@@ -29,8 +29,11 @@ use crate::messages::message::{BATCH_BYTES, NewMessage, SendOutcome, bytes_of};
 use crate::send;
 use crate::state::Queues;
 
-/// Maximum number of queues that one call sends to concurrently.
-const CONCURRENT_QUEUES: usize = 64;
+/// One call sends to as many queues at a time as get this many bytes, within the next two limits.
+const CONCURRENT_BYTES: usize = 8 << 20;
+const CONCURRENT_QUEUES_MIN: usize = 64;
+/// Each queue takes a proposal, and by default 4,096 of those may wait for a leader.
+const CONCURRENT_QUEUES_MAX: usize = 512;
 /// Maximum message copies that one call may store; a message counts once per destination.
 const COPIES_MAX: usize = 100_000;
 
@@ -407,7 +410,9 @@ impl Queues {
     ) -> Result<(usize, Share), Error> {
         let bytes = |publication: &Publication| bytes_of(&publication.message);
         let bytes: usize = messages.iter().map(bytes).sum();
-        let mut at_once = queues.clamp(1, CONCURRENT_QUEUES);
+        let fitting = CONCURRENT_BYTES / bytes.max(1);
+        let mut at_once =
+            queues.clamp(1, fitting.clamp(CONCURRENT_QUEUES_MIN, CONCURRENT_QUEUES_MAX));
         loop {
             match self.node.reserve_write(bytes.saturating_mul(at_once)) {
                 Ok(share) => return Ok((at_once, share)),

@@ -5,15 +5,21 @@
 //! earlier one to be stored, so a stalled queue delays only its own messages.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use kontiki_shards::{Error, Share};
+use kontiki_shards::{Error, Router, Share};
+use kontiki_state::catalog::FeatureLevel;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::attempt::PublishAttempt;
 use crate::exchanges::publish::{Outcome, Publication, Publish};
 use crate::state::Queues;
+
+/// This many of a gateway's batches are not spaced, because the queues space their commands too,
+/// and the two delays would add up.
+const IMMEDIATE_BATCHES: usize = 16;
 
 /// A publisher whose messages reach each queue in the order of its calls, even through different
 /// exchanges. If a message fails, later ones are still stored.
@@ -41,6 +47,26 @@ impl Publisher {
     #[must_use]
     pub fn for_attempt(self, attempt: Arc<PublishAttempt>) -> Self {
         Self { attempt: Some(attempt), ..self }
+    }
+
+    /// Returns how long after its last batch a gateway may add another to the `in_flight` ones, or
+    /// `None` if one must complete first. Half of the node's limits is left to other publishers.
+    #[must_use]
+    pub fn batch_interval(&self, in_flight: usize) -> Option<Duration> {
+        let node = &self.queues.node;
+        let has_room = node.supports(FeatureLevel::CHECKED_ORDER)
+            && node.has_spare_write_budget()
+            && !self.attempt.as_ref().is_some_and(|attempt| attempt.has_failures())
+            && self.queues.sends.lock().messages() <= node.options.queues.waiting_max / 2;
+        let spaced = in_flight.checked_sub(IMMEDIATE_BATCHES);
+        has_room.then(|| spaced.map_or(Duration::ZERO, Router::command_interval))
+    }
+
+    /// Records that a call was refused before it got its place in the order.
+    pub fn record_refusal(&self, publish: &Publish, error: &Error) {
+        if let (Some(attempt), Some(first)) = (&self.attempt, publish.messages.first()) {
+            attempt.fail_all(first.number, error);
+        }
     }
 
     /// Publishes like [`Queues::publish`], in the order in which this function is called. If the

@@ -61,12 +61,3 @@ async fn consumers_that_stop_do_not_starve_a_send() {
     sleep(delay_max()).await;
     assert_eq!(millis(pace.await_deliveries(400, delay_max())).await, 0, "nobody asks again");
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_send_to_an_empty_queue_waits_only_for_a_prompt_consumer() {
-    for (gap_ms, available, expected_ms) in [(1, 0, 4), (3, 0, 0), (1, 9_000, 0)] {
-        let (pace, task) = consume(1, gap_ms, available).await;
-        assert_eq!(millis(pace.await_prepared()).await, expected_ms, "{gap_ms}, {available}");
-        task.abort();
-    }
-}
