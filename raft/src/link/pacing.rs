@@ -19,11 +19,15 @@ use crate::types::LogId;
 const UNANNOUNCED_ENTRIES_MAX: usize = 16;
 const UNANNOUNCED_BYTES_MAX: usize = 32 << 10;
 
+/// A follower counts as slow after this many slow responses in a row. Fewer may be a busy CPU.
+const SLOW_RESPONSES_MIN: u32 = 32;
+
 /// Decides when one replication stream sends entries and the commit index.
 pub(super) struct Pacing {
     replication_linger: Duration,
     commit_linger: Duration,
     is_spare: bool,
+    slow_responses: u32,
     /// Whether the last request left entries unsent. A follower that catches up is not delayed.
     has_backlog: bool,
     sent_at: Instant,
@@ -50,6 +54,7 @@ impl Pacing {
             replication_linger,
             commit_linger,
             is_spare: false,
+            slow_responses: 0,
             has_backlog: false,
             sent_at: now,
             announced: None,
@@ -67,6 +72,14 @@ impl Pacing {
     /// Returns the time from which the commit index is sent even without entries.
     pub(super) fn commit_due(&self) -> Instant {
         self.sent_at + self.commit_linger
+    }
+
+    /// Records a response, and returns whether the follower is fast enough to be a spare. Slow
+    /// syncs are shared anyway, and either follower's next one may end first.
+    pub(super) fn on_response(&mut self, latency: Duration) -> bool {
+        let is_slow = latency >= self.replication_linger;
+        self.slow_responses = if is_slow { self.slow_responses.saturating_add(1) } else { 0 };
+        self.slow_responses < SLOW_RESPONSES_MIN
     }
 
     pub(super) fn set_spare(&mut self, is_spare: bool) {

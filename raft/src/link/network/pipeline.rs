@@ -184,8 +184,7 @@ where
             acknowledged.record(vote, Some(matched));
             let voters = factory.progress.voters();
             let is_spare = factory.followers.has_quorum_without(*target, &voters, vote, matched);
-            // Slow syncs are shared anyway, and either follower's next one may end first.
-            let is_fast = sent_at.elapsed() < factory.replication_linger;
+            let is_fast = self.pacing.on_response(sent_at.elapsed());
             self.pacing.set_spare(is_spare && is_fast && !factory.progress.are_all_needed());
         }
     }

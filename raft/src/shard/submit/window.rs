@@ -14,9 +14,13 @@ const IMMEDIATE_ENTRIES: usize = 4;
 const ENTRIES_PER_COMMIT: u32 = 24;
 /// Bounds the CPU time that those entries cost.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
-/// The queueing delay that the byte limit aims for, unless a commit takes longer.
+/// The queueing delay that the window aims for, unless a commit takes longer.
 const QUEUE_TARGET: Duration = Duration::from_millis(10);
 const BYTES_MIN: usize = 3 << 20;
+/// If this many commits in a row are late even in the smallest window, the path has become slower.
+const LATE_COMMITS_MAX: u32 = 32;
+/// The longest latency that is inferred in that way. A longer one is probably a full link.
+const INFERRED_LATENCY_MAX: Duration = Duration::from_millis(100);
 
 /// The place of an entry in the [`Window`].
 #[derive(Clone, Copy)]
@@ -25,6 +29,7 @@ pub(super) struct Slot {
     bytes: usize,
     /// The bytes of the earlier entries that were in flight.
     bytes_ahead: usize,
+    entries_ahead: usize,
 }
 
 #[derive(Default)]
@@ -32,10 +37,13 @@ pub(super) struct Window {
     entries: usize,
     bytes: usize,
     bytes_limit: usize,
+    /// Set once a commit has been late since the window was last empty.
+    entries_limit: Option<usize>,
     proposed_at: Option<Instant>,
     /// The shortest commit since the window was last empty.
     latency_min: Duration,
     latency: Duration,
+    late_commits: u32,
 }
 
 impl Window {
@@ -48,7 +56,9 @@ impl Window {
     pub(super) fn opens_at(&self, is_large: bool, now: Instant) -> Option<Instant> {
         if self.entries < IMMEDIATE_ENTRIES {
             Some(now)
-        } else if self.bytes >= self.bytes_limit.max(BYTES_MIN) {
+        } else if self.bytes >= self.bytes_limit.max(BYTES_MIN)
+            || self.entries_limit.is_some_and(|limit| self.entries >= limit)
+        {
             None
         } else if is_large {
             Some(now)
@@ -57,8 +67,13 @@ impl Window {
         }
     }
 
+    fn target(&self) -> Duration {
+        self.latency_min + self.latency_min.max(QUEUE_TARGET)
+    }
+
     pub(super) fn insert(&mut self, bytes: usize, now: Instant) -> Slot {
-        let slot = Slot { proposed_at: now, bytes, bytes_ahead: self.bytes };
+        let slot =
+            Slot { proposed_at: now, bytes, bytes_ahead: self.bytes, entries_ahead: self.entries };
         (self.entries, self.bytes) = (self.entries + 1, self.bytes + bytes);
         self.proposed_at = Some(now);
         slot
@@ -66,19 +81,30 @@ impl Window {
 
     pub(super) fn remove(&mut self, slot: Slot) {
         (self.entries, self.bytes) = (self.entries - 1, self.bytes - slot.bytes);
+        self.entries_limit = self.entries_limit.filter(|_| self.entries > 0);
     }
 
-    /// Sets the byte limit to what the shard commits in the target time, at this entry's rate.
+    /// Sets the limits to what the shard commits in the target time, at this entry's rate.
     pub(super) fn on_commit(&mut self, slot: Slot, now: Instant) {
         self.latency = (now - slot.proposed_at).max(Duration::from_micros(1));
-        if slot.bytes_ahead == 0 || self.latency < self.latency_min {
+        if slot.entries_ahead == 0 || self.latency < self.latency_min {
             self.latency_min = self.latency;
         }
-        let target = self.latency_min + self.latency_min.max(QUEUE_TARGET);
-        let ratio = target.div_duration_f64(self.latency).min(2.0);
-        let fitting = ((slot.bytes_ahead + slot.bytes) as f64 * ratio) as usize;
-        // An early commit is no reason to shrink: the clients may have had no more to send.
-        self.bytes_limit = if ratio >= 1.0 { fitting.max(self.bytes_limit) } else { fitting };
+        let is_late = self.latency > self.target() && slot.entries_ahead < IMMEDIATE_ENTRIES;
+        self.late_commits = if is_late { self.late_commits + 1 } else { 0 };
+        if self.late_commits == LATE_COMMITS_MAX {
+            self.latency_min = self.latency_min.max(self.latency.min(INFERRED_LATENCY_MAX));
+            self.late_commits = 0;
+        }
+        let ratio = self.target().div_duration_f64(self.latency).min(2.0);
+        let bytes = ((slot.bytes_ahead + slot.bytes) as f64 * ratio) as usize;
+        let entries = ((slot.entries_ahead + 1) as f64 * ratio) as usize;
+        (self.bytes_limit, self.entries_limit) = if ratio < 1.0 {
+            (bytes, Some(entries))
+        } else {
+            // An early commit is no reason to shrink: the clients may have had no more to send.
+            (self.bytes_limit.max(bytes), self.entries_limit.map(|limit| limit.max(entries)))
+        };
     }
 }
 
@@ -89,12 +115,13 @@ mod tests {
     use super::*;
 
     /// Offers entries without pause to a link with a latency and a time per entry, in microseconds.
-    /// Returns the number in flight at the end, which is at most 32.
-    fn entries_in_flight(bytes: usize, latency_us: u64, entry_us: u64) -> usize {
+    /// The latency changes halfway. Returns the number in flight at the end, at most 32.
+    fn entries_in_flight(bytes: usize, latency_us: [u64; 2], entry_us: u64) -> usize {
         let (mut window, mut in_flight) = (Window::default(), VecDeque::new());
         let (mut now, micros) = (Instant::now(), Duration::from_micros);
         let mut link_free_at = now;
-        for _ in 0..200_000 {
+        for step in 0..200_000 {
+            let latency_us = latency_us[step / 100_000];
             now += micros(50);
             while let Some(&(_, slot)) = in_flight.front().filter(|(at, _)| *at <= now) {
                 window.on_commit(slot, now);
@@ -112,13 +139,16 @@ mod tests {
 
     #[test]
     fn latency_widens_the_window() {
-        assert_eq!(entries_in_flight(1 << 20, 100_000, 1_000), 32);
-        assert!((23..=25).contains(&entries_in_flight(100, 100_000, 50)));
+        for latency_us in [[100_000; 2], [2_000, 100_000]] {
+            assert_eq!(entries_in_flight(1 << 20, latency_us, 1_000), 32);
+            assert!((23..=25).contains(&entries_in_flight(100, latency_us, 50)));
+        }
     }
 
     #[test]
-    fn a_full_link_or_a_busy_cpu_does_not_widen_the_window() {
-        assert_eq!(entries_in_flight(1 << 20, 2_000, 160_000), IMMEDIATE_ENTRIES);
-        assert_eq!(entries_in_flight(100, 100, 500), IMMEDIATE_ENTRIES);
+    fn a_full_link_or_a_busy_cpu_keeps_the_window_small() {
+        assert_eq!(entries_in_flight(1 << 20, [2_000; 2], 160_000), IMMEDIATE_ENTRIES);
+        assert_eq!(entries_in_flight(100, [100; 2], 500), IMMEDIATE_ENTRIES);
+        assert!(entries_in_flight(100, [100; 2], 2_000) <= 7);
     }
 }
