@@ -24,6 +24,7 @@ use tokio::time::Instant;
 pub use self::ahead::ReadAhead;
 pub use self::damage::lost_messages;
 use crate::batch::STORED_LIMITS;
+pub use crate::batch_cache::OpenBatch;
 use crate::boxed;
 use crate::error::{Code, Error, Kind};
 use crate::hub::PartitionWatch;

@@ -14,7 +14,8 @@
 //! * `catalog_sync`, `catalog_lease`: keeping the catalog current on all nodes; `retry`: retries
 //! * `tasks`: supervised tasks; `leadership`: their work on led shards; `backoff`: retry delays
 //! * [`memory`], `budget`, `read_limits`: memory limits for clients; [`options`]: settings
-//! * [`batch`]: building record batches; [`filters`]: compiling filters
+//! * [`batch`]: building record batches; `batch_cache`: partly read ones
+//! * [`filters`]: compiling filters
 //! * [`headers`]: reserved headers, and the properties that all protocols share
 //! * [`validation`]: checking values against schemas; [`validator`]: the registry's side of it
 //! * [`dead_letter_targets`]: the queues that a queue's dead letters can reach
@@ -27,6 +28,7 @@
 
 mod backoff;
 pub mod batch;
+mod batch_cache;
 mod budget;
 mod catalog;
 mod catalog_lease;

@@ -239,6 +239,7 @@ impl Node {
         tasks.spawn_with("catalog lease renewal", self, |it| Box::pin(it.renew_catalog_lease()));
         tasks.spawn_with("catalog lease expiry", self, |it| Box::pin(it.catalog.watch_lease()));
         tasks.spawn_with("record erasure", self, |it| Box::pin(crate::erasure::run(it)));
+        tasks.spawn_with("batch cache expiry", self, |it| Box::pin(it.reads.batches.expire()));
         tasks.spawn_with("on-demand task", self, |it| Box::pin(it.supervisor.run()));
     }
 

@@ -8,14 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use prometheus_client::metrics::gauge::Gauge;
 
+use crate::batch_cache::BatchCache;
 use crate::budget::{Budget, Share};
 use crate::error::Error;
 use crate::memory::{self, Memory, Purpose};
 use crate::options::FetchOptions;
 
 /// The node's limits on read memory and on waiting reads.
-#[derive(Debug)]
 pub struct ReadLimits {
+    pub(crate) batches: BatchCache,
     memory: Arc<Memory>,
     budget: Arc<Budget>,
     bytes_max: usize,
@@ -32,6 +33,7 @@ impl ReadLimits {
     #[must_use]
     pub fn new(options: &FetchOptions, gauge: Gauge, memory: &Arc<Memory>) -> Self {
         Self {
+            batches: BatchCache::new(memory.limit()),
             memory: Arc::clone(memory),
             budget: Budget::new(options.response_bytes_max),
             bytes_max: options.response_bytes_max,

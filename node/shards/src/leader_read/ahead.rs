@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_records::Decompressor;
 use kontiki_state::partition::read::Batch;
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use tokio::time::Instant;
 
 use super::{ReadContext, StorageResult};
+use crate::batch::STORED_LIMITS;
+use crate::batch_cache::{Key, OpenBatch};
 use crate::error::Error;
 use crate::memory::Share;
 
@@ -88,6 +91,35 @@ impl ReadAhead {
                 Err(reading.fail_replica(&reason).await)
             }
         }
+    }
+
+    /// Like [`batch`](Self::batch), for a request that decodes records. With `keep`, the node
+    /// caches the batch for requests that read its other records.
+    ///
+    /// # Errors
+    /// The batch is [damaged](Error::is_damaged_batch), or cannot be read.
+    pub async fn open(
+        &mut self,
+        reading: &ReadContext<'_>,
+        stored: Batch,
+        keep: bool,
+        decompressor: &mut Decompressor,
+    ) -> Result<OpenBatch, Error> {
+        let (cache, key) =
+            (&reading.node.reads.batches, Key::of(&stored).filter(|_| stored.row.record_count > 1));
+        if let Some(key) = key
+            && let Some(cached) = cache.get(key, keep)
+        {
+            self.loaded.remove(&key.0);
+            return Ok(cached);
+        }
+        let batch = self.batch(reading, stored).await?;
+        let open =
+            OpenBatch { decompressed: batch.decompressed(&STORED_LIMITS, decompressor)?, batch };
+        if let Some(key) = key.filter(|_| keep) {
+            cache.insert(key, &open);
+        }
+        Ok(open)
     }
 
     /// See [`ReadContext::payload`].

@@ -6,7 +6,6 @@ use std::collections::btree_map::Entry;
 use bytes::Bytes;
 use kontiki_records::Decompressor;
 use kontiki_shards::Error;
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadAhead, ReadContext, StorageResult};
 use kontiki_state::partition::lookups;
 use kontiki_state::partition::read::Batch;
@@ -79,34 +78,31 @@ impl LocatedRecords {
         let mut decompressor = Decompressor::default();
         let (mut loaded, mut searched) = (0, 0);
         let mut ahead = ReadAhead::of(batches.iter().map(|batch| &batch.stored));
-        for WantedBatch { stored, mut records } in batches {
+        for WantedBatch { stored, records } in batches {
             let _memory = reading.node.reads.reserve(stored.row.payload.len() as u64)?;
-            let batch = match ahead.batch(reading, stored).await {
+            let keep = records.len() < stored.row.record_count as usize;
+            let batch = match ahead.open(reading, stored, keep, &mut decompressor).await {
                 // The keys before that of a damaged batch are returned first.
                 Err(error) if error.is_damaged_batch() && payloads[0].is_some() => break,
                 batch => batch?,
             };
-            let bytes = batch.decompressed(&STORED_LIMITS, &mut decompressor)?;
-            for record in batch.record_refs(&bytes, &STORED_LIMITS) {
-                let record = record?;
-                let offset = Offset(record.offset.cast_unsigned());
-                let Some(positions) = records.remove(&offset) else { continue };
+            let mut rest = batch.records();
+            for (offset, positions) in records {
+                let offset = offset.0.cast_signed();
+                rest.skip_to(offset);
+                let Some(record) = rest.next().transpose()?.filter(|it| it.offset == offset) else {
+                    return Ok(None);
+                };
                 let payload = wire::encode_record(&record);
                 loaded += payload.len();
                 for position in positions {
                     payloads[position] = Some(payload.clone());
                 }
-                if records.is_empty() {
-                    break;
-                }
-            }
-            if !records.is_empty() {
-                return Ok(None);
             }
             if loaded >= bytes_max {
                 break;
             }
-            searched += bytes.len();
+            searched += batch.decompressed.len();
             if searched >= YIELD_BYTES {
                 searched = 0;
                 tokio::task::yield_now().await;

@@ -8,9 +8,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_records::{Batch, BatchBuilder, Compression, Decompressor, RecordRef};
+use kontiki_records::{BatchBuilder, Compression, Decompressor, RecordRef};
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::{ReadAhead, ReadContext};
+use kontiki_shards::leader_read::{OpenBatch, ReadAhead, ReadContext};
 use kontiki_shards::{Error, ReadReservation};
 use kontiki_state::partition::read;
 use kontiki_storage::engine::Order;
@@ -54,14 +54,13 @@ type Numbered<'a> = Vec<(u64, RecordRef<'a>)>;
 
 struct LoadedBatch {
     offsets: Range<u64>,
-    batch: Batch,
-    records: Bytes,
+    batch: OpenBatch,
 }
 
 impl LoadedBatch {
     /// Returns the records at `offsets`, in ascending order.
     fn between(&self, offsets: &Range<u64>) -> Result<Numbered<'_>, Error> {
-        let mut records = self.batch.record_refs(&self.records, &STORED_LIMITS);
+        let mut records = self.batch.records();
         records.skip_to(offsets.start.cast_signed());
         let mut found = Vec::new();
         for record in records {
@@ -80,7 +79,7 @@ impl LoadedBatch {
         &self,
         entries: impl Iterator<Item = &'a IndexEntry>,
     ) -> Result<Numbered<'_>, Error> {
-        let mut records = self.batch.record_refs(&self.records, &STORED_LIMITS);
+        let mut records = self.batch.records();
         let mut found = Vec::new();
         for &IndexEntry { number, offset } in entries {
             records.skip_to(offset.cast_signed());
@@ -213,7 +212,8 @@ impl<'a> PageBuilder<'a> {
     pub(super) async fn add_batches(&mut self, batches: Vec<read::Batch>) -> Result<(), Error> {
         self.ahead = ReadAhead::of(&batches);
         for stored in batches {
-            let loaded = self.load(stored).await?;
+            let keep = self.may_end_in(&stored);
+            let loaded = self.load(stored, keep).await?;
             let last = self.add(loaded.between(&self.remaining)?).await?;
             self.pass_gap(last, self.last_of(&loaded.offsets));
             if self.is_done() {
@@ -221,6 +221,14 @@ impl<'a> PageBuilder<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Whether the page may end before it has examined the rest of a batch.
+    fn may_end_in(&self, stored: &read::Batch) -> bool {
+        let end = stored.next_offset().0.min(self.remaining.end);
+        let count = end.saturating_sub(stored.base_offset.0.max(self.remaining.start)) as usize;
+        self.positions.len() + count > self.limit
+            || self.records.bytes() + stored.row.payload.len() > self.bytes_max
     }
 
     /// Examines `entries`, which are all candidates up to the number `end`, in the order of the
@@ -274,16 +282,16 @@ impl<'a> PageBuilder<'a> {
         }
         let found = self.snapshot.index().batch(Offset(offset));
         let stored = self.reading.check_corruption(found).await?;
-        self.load(stored.ok_or_else(|| missing_record(offset))?).await
+        self.load(stored.ok_or_else(|| missing_record(offset))?, true).await
     }
 
-    async fn load(&mut self, stored: read::Batch) -> Result<LoadedBatch, Error> {
+    async fn load(&mut self, stored: read::Batch, keep: bool) -> Result<LoadedBatch, Error> {
         self.work_bytes += stored.row.payload.len();
         self.spend(1).await?;
         let offsets = stored.base_offset.0..stored.next_offset().0;
-        let batch = self.ahead.batch(self.reading, stored).await?;
-        let records = batch.decompressed(&STORED_LIMITS, &mut Decompressor::default())?;
-        Ok(LoadedBatch { offsets, batch, records })
+        let batch =
+            self.ahead.open(self.reading, stored, keep, &mut Decompressor::default()).await?;
+        Ok(LoadedBatch { offsets, batch })
     }
 
     /// Examines `records`, which are in ascending order, until the page is full. Returns the number

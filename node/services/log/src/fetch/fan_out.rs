@@ -2,7 +2,8 @@
 //!
 //! If all partitions are on one shard, its leader long-polls for `min_bytes`. Otherwise each shard
 //! is first read once without waiting. If that yields less than `min_bytes` in total, the shards
-//! are then long-polled. A fetch that meets a moving partition waits for it, and starts again.
+//! are then long-polled for the records after those. A fetch that meets a moving partition waits
+//! for it, and starts again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use kontiki_shards::{Error, Routing};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
-use super::{ByteBudget, FetchedRecords, Isolation, Request, wire_isolation};
+use super::{ByteBudget, FetchedRecords, Isolation, Request, base_offset, wire_isolation};
 use crate::Log;
 use crate::moves::is_moved;
 use crate::offsets::{OffsetSpec, Query};
@@ -167,8 +168,8 @@ impl<'a> FanOut<'a> {
         Duration::from_millis(self.log.node.options.route.timeout_ms)
     }
 
-    /// Fetches from one shard. If `wait` is set, the shard's leader long-polls until it has
-    /// `min_bytes` or the request's wait time is over.
+    /// Fetches the records after the buffered ones from one shard. If `wait` is set, the shard's
+    /// leader long-polls until it has `min_bytes` or the request's wait time is over.
     fn fetch_shard(
         &self,
         at: usize,
@@ -178,10 +179,19 @@ impl<'a> FanOut<'a> {
         let shard_fetch = &self.shard_fetches[at];
         let left = self.until.saturating_duration_since(Instant::now());
         let wait_ms = u32::try_from(left.as_millis()).unwrap_or(bounds::WAIT_MS_MAX);
+        let less = |limit: u32, used| limit.saturating_sub(u32::try_from(used).unwrap_or(limit));
+        let rest = |(index, part): (&usize, &FetchPart)| match &self.outcomes[*index] {
+            Some(Ok(found)) if !found.batches.is_empty() => FetchPart {
+                offset: found.fetched.next_offset,
+                max_bytes: less(part.max_bytes, bytes(&found.batches)),
+                ..*part
+            },
+            Some(_) | None => *part,
+        };
         let fetch = Fetch {
-            partitions: shard_fetch.parts.clone(),
+            partitions: shard_fetch.indexes.iter().zip(&shard_fetch.parts).map(rest).collect(),
             min_bytes,
-            max_bytes: shard_fetch.max_bytes,
+            max_bytes: less(shard_fetch.max_bytes, self.buffered_bytes(at)),
             wait_ms: if wait { wait_ms } else { 0 },
             isolation: wire_isolation(self.isolation),
         };
@@ -190,16 +200,18 @@ impl<'a> FanOut<'a> {
         Box::pin(async move { (at, log.read_records(shard, fetch, deadline, routing).await) })
     }
 
+    /// Returns whether a partition has advanced.
     fn record_response(
         &mut self,
         at: usize,
         response: Result<Vec<Result<PartitionBatches, Error>>, Error>,
-    ) {
-        let indexes = &self.shard_fetches[at].indexes;
+    ) -> bool {
+        let ShardFetch { indexes, parts: requested, .. } = &self.shard_fetches[at];
+        let mut has_advanced = false;
         match response {
             Ok(parts) => {
-                for (index, part) in indexes.iter().zip(parts) {
-                    self.outcomes[*index] = Some(part);
+                for ((index, requested), part) in indexes.iter().zip(requested).zip(parts) {
+                    has_advanced |= merge(&mut self.outcomes[*index], part, requested);
                 }
             }
             Err(error) => {
@@ -209,6 +221,7 @@ impl<'a> FanOut<'a> {
                 }
             }
         }
+        has_advanced
     }
 
     /// Fetches when all partitions are on one shard.
@@ -240,16 +253,14 @@ impl<'a> FanOut<'a> {
         if !self.should_wait() {
             return;
         }
-        let mut in_flight: FuturesUnordered<_> = (0..self.shard_fetches.len())
-            .map(|at| self.fetch_shard(at, self.next_min_bytes(at), true))
-            .collect();
+        let mut in_flight: FuturesUnordered<_> =
+            (0..self.shard_fetches.len()).map(|at| self.fetch_shard(at, 1, true)).collect();
         while self.should_wait() {
             tokio::select! {
                 response = in_flight.next() => {
                     let Some((at, response)) = response else { return };
                     let failed = response.is_err();
-                    let before = self.buffered_bytes(at);
-                    self.record_response(at, response);
+                    let has_advanced = self.record_response(at, response);
                     if failed {
                         return;
                     }
@@ -257,8 +268,8 @@ impl<'a> FanOut<'a> {
                     // poll early without records only when it is shutting down.
                     let buffered = self.buffered_bytes(at);
                     let full = buffered >= u64::from(self.shard_fetches[at].max_bytes);
-                    if buffered > before && !full && self.should_wait() {
-                        in_flight.push(self.fetch_shard(at, self.next_min_bytes(at), true));
+                    if has_advanced && !full && self.should_wait() {
+                        in_flight.push(self.fetch_shard(at, 1, true));
                     }
                 }
                 () = tokio::time::sleep_until(self.until) => return,
@@ -294,10 +305,6 @@ impl<'a> FanOut<'a> {
         outcomes.flatten().flatten().map(|part| bytes(&part.batches)).sum()
     }
 
-    fn next_min_bytes(&self, at: usize) -> u32 {
-        u32::try_from(self.buffered_bytes(at) + 1).unwrap_or(u32::MAX)
-    }
-
     fn finish(self) -> Vec<Result<FetchedRecords, Error>> {
         let or_timeout = |outcome: Option<Result<PartitionBatches, Error>>| {
             outcome.unwrap_or_else(|| Err(Error::leader_timeout("the partition's shard")))
@@ -315,6 +322,41 @@ impl<'a> FanOut<'a> {
         }
         outcomes
     }
+}
+
+/// Adds a partition's next response to its `outcome`. Returns whether the partition has advanced.
+fn merge(
+    outcome: &mut Option<Result<PartitionBatches, Error>>,
+    response: Result<PartitionBatches, Error>,
+    requested: &FetchPart,
+) -> bool {
+    let earlier = outcome.iter_mut().flatten().find(|it| !it.batches.is_empty());
+    let (earlier, PartitionBatches { mut fetched, batches }) = match (earlier, response) {
+        (Some(earlier), Ok(later)) => (earlier, later),
+        // The batches before a damaged one are returned first.
+        (Some(_), Err(error)) if error.is_damaged_batch() => return false,
+        (_, response) => {
+            return outcome.insert(response).as_ref().is_ok_and(|it| !it.batches.is_empty());
+        }
+    };
+    // A leader exempts its first batch from the limit, and may have compacted or deleted records
+    // since its last response. Such batches are left for the next fetch.
+    let next = earlier.fetched.next_offset;
+    let fits = bytes(&earlier.batches) + bytes(&batches) <= u64::from(requested.max_bytes);
+    if batches.first().is_some_and(|first| !fits || base_offset(first) < next)
+        || fetched.log_start_offset > requested.offset
+    {
+        return false;
+    }
+    if let Some(known) = earlier.fetched.aborted.take() {
+        let aborted = fetched.aborted.get_or_insert_default();
+        aborted.extend(known);
+        aborted.sort_unstable_by_key(|&(producer, first_offset)| (first_offset, producer));
+        aborted.dedup();
+    }
+    earlier.batches.extend(batches);
+    earlier.fetched = fetched;
+    earlier.fetched.next_offset > next
 }
 
 fn bytes(batches: &[Bytes]) -> u64 {

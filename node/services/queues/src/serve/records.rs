@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_raft::Shard;
-use kontiki_records::BatchBuilder;
+use kontiki_records::{BatchBuilder, Decompressor};
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::{ReadAhead, ReadContext, StorageResult};
+use kontiki_shards::leader_read::{OpenBatch, ReadAhead, ReadContext, StorageResult};
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read::Batch;
@@ -92,35 +92,26 @@ pub(super) async fn load(
         };
         let append_time_ms = batch.row.append_time;
         let offsets = batch.base_offset.0..batch.next_offset().0;
-        let count = offsets.end - offsets.start;
-        let stored = match ahead.batch(reading, batch).await {
+        let room = limit.map(|_| (budget, payloads.is_empty()));
+        let (extracted, bytes) = match read(reading, &mut ahead, batch, &wanted, room).await {
             Err(error) if error.is_damaged_batch() => {
                 left = wanted.first().map(|(_, at)| messages[*at].offset);
                 damage = Some((offsets, error));
                 break;
             }
-            stored => stored?,
+            found => found?,
         };
-        let bytes = stored.bytes().len() as u64 + wanted.len() as u64 * MESSAGE_BYTES;
-        // Only an uncompressed batch can be checked against the size limit without decoding it.
-        let plain = stored.header().compression == kontiki_records::Compression::None;
-        let fits = limit.is_none() || plain && bytes <= budget;
-        let whole = fits && wanted.len() as u64 * 2 >= count;
-        let bytes = if whole {
-            stored.into_bytes()
-        } else {
-            let (taken, bytes) = extract_records(&stored, &wanted, budget, payloads.is_empty())?;
+        if let Some(taken) = extracted {
             left = wanted.get(taken).map(|(_, at)| messages[*at].offset);
             wanted.truncate(taken);
-            bytes
-        };
+        }
         if !wanted.is_empty() {
             budget =
                 budget.saturating_sub(bytes.len() as u64 + wanted.len() as u64 * MESSAGE_BYTES);
             let payload = u32::try_from(payloads.len()).expect("bounded by the number of messages");
             payloads.push(share.attach(bytes));
             for (position, (number, at)) in (0..).zip(wanted) {
-                let number = if whole { number } else { position };
+                let number = if extracted.is_none() { number } else { position };
                 placed[at] =
                     Some(DeliveredMessage { append_time_ms, payload, number, ..messages[at] });
             }
@@ -130,6 +121,32 @@ pub(super) async fn load(
         }
     }
     Ok(MessageRecords { messages: placed.into_iter().flatten().collect(), payloads, left, damage })
+}
+
+/// Returns the stored batch if most of it is `wanted`, or else the result of [`extract_records`].
+/// `room` has that function's `budget` and `first`, if the response has a limit.
+async fn read(
+    reading: &ReadContext<'_>,
+    ahead: &mut ReadAhead,
+    batch: Batch,
+    wanted: &[(u32, usize)],
+    room: Option<(u64, bool)>,
+) -> Result<(Option<usize>, Bytes), Error> {
+    let count = batch.row.last_offset_delta as usize + 1;
+    if room.is_none() && wanted.len() == count {
+        return Ok((None, ahead.batch(reading, batch).await?.into_bytes()));
+    }
+    let (budget, first) = room.unwrap_or((u64::MAX, true));
+    let fits = batch.row.payload.len() as u64 + wanted.len() as u64 * MESSAGE_BYTES <= budget;
+    // Most queues deliver in order, so a batch leaves the cache with its last message.
+    let keep =
+        !fits || wanted.last().is_some_and(|(number, _)| *number < batch.row.last_offset_delta);
+    let open = ahead.open(reading, batch, keep, &mut Decompressor::default()).await?;
+    let is_plain = open.batch.header().compression == kontiki_records::Compression::None;
+    if (room.is_none() || is_plain && fits) && wanted.len() * 2 >= count {
+        return Ok((None, open.batch.into_bytes()));
+    }
+    extract_records(&open, wanted, budget, first).map(|(taken, bytes)| (Some(taken), bytes))
 }
 
 /// Plans to read the batches whose wanted records are likely to fit in `limit`.
@@ -218,30 +235,32 @@ fn erased_among(
 /// Copies as many `wanted` records as fit in `budget` bytes into a new batch, and returns their
 /// count and the batch. If `first` is set, the first record is included even if it does not fit.
 fn extract_records(
-    batch: &kontiki_records::Batch,
+    open: &OpenBatch,
     wanted: &[(u32, usize)],
     budget: u64,
     first: bool,
 ) -> Result<(usize, Bytes), Error> {
-    let mut wanted = wanted.iter().map(|(number, _)| *number).peekable();
+    let mut records = open.records();
     let mut builder = BatchBuilder::new(STORED_LIMITS);
     let (mut taken, mut bytes) = (0, 0);
-    for (number, record) in (0..).zip(batch.records(&STORED_LIMITS)?) {
-        let record = record?;
-        if wanted.next_if_eq(&number).is_none() {
-            continue;
-        }
-        let headers: Vec<kontiki_records::Header> = record.headers.iter().collect();
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    for (number, _) in wanted {
+        let offset = open.batch.header().base_offset + i64::from(*number);
+        records.skip_to(offset);
+        let Some(record) = records.next().transpose()?.filter(|it| it.offset == offset) else {
+            break;
+        };
+        let shared = |bytes| open.decompressed.slice_ref(bytes);
+        let headers = record.headers.iter().map(|(name, value)| kontiki_records::Header {
+            name: shared(name),
+            value: value.map(shared),
+        });
+        let (key, value, headers) = (record.key, record.value, Vec::from_iter(headers));
         bytes += BatchBuilder::record_bytes_max(key, value, &headers) as u64 + MESSAGE_BYTES;
         if bytes > budget && !(first && taken == 0) {
             break;
         }
         builder.push(record.timestamp.max(0), key, value, &headers)?;
         taken += 1;
-        if wanted.peek().is_none() {
-            break;
-        }
     }
     if taken == 0 {
         return Ok((0, Bytes::new()));

@@ -88,3 +88,21 @@ fn request_limits_are_validated() {
     let long = Request { max_wait: Duration::from_millis(60_001), ..request(1) };
     assert!(field(&long).starts_with("max_wait_ms is 60001"));
 }
+
+#[test]
+fn later_responses_extend_a_partition_within_its_limit() {
+    let (mut outcome, requested) = (None, FetchPart { partition: 1, offset: 0, max_bytes: 100 });
+    let mut add = |batches, next_offset, aborted| {
+        let fetched = kontiki_shards::wire::Fetched { next_offset, aborted, ..Default::default() };
+        merge(&mut outcome, Ok(PartitionBatches { fetched, batches }), &requested)
+    };
+    assert!(add(vec![batch(0, 40)], 2, Some(vec![(9, 0), (8, 1)])));
+    assert!(!add(vec![], 2, None));
+    assert!(!add(vec![batch(1, 40)], 3, None), "the batches overlap");
+    assert!(add(vec![batch(2, 40)], 4, Some(vec![(8, 1), (7, 3)])));
+    assert!(add(vec![], 5, None), "a marker was skipped");
+    assert!(!add(vec![batch(5, 40)], 6, Some(vec![(6, 5)])), "the batch does not fit");
+    let all = FetchedRecords::from(outcome.unwrap().unwrap());
+    assert_eq!(all.batches, [batch(0, 40), batch(2, 40)]);
+    assert_eq!((all.next_offset, all.aborted), (5, vec![(9, 0), (8, 1), (7, 3)]));
+}
