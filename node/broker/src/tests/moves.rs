@@ -13,6 +13,7 @@ use kontiki_state::catalog::{Catalog, Command, MoveCommand, MoveOutcome, Partiti
 use kontiki_state::settings::Overrides;
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_storage::memory::Device;
 use kontiki_storage::{Family, key};
 use tokio::time::{Instant, sleep};
 
@@ -365,4 +366,36 @@ async fn a_move_does_not_rewrite_its_topics_row_and_leaves_no_row_of_its_own() {
     node.session.delete_topic("t").await.unwrap();
     sleep(Duration::from_secs(5)).await;
     assert_eq!(stored(), (Vec::new(), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_source_keeps_its_copy_while_the_target_cannot_open_its_own() {
+    let node = slow_node().await;
+    fill(&node, 40).await;
+    let moved = Move::begin(&node, "t").await;
+    let rows = moved.rows_on(moved.source);
+    eventually("the copy begins", || moved.rows_on(moved.target) > 0).await;
+    // The target's copy is incomplete, as after a salvage with an unapplied `Prepare`.
+    let (partition, number) = (moved.partition, moved.number);
+    moved.propose(MoveCommand::Commit { partition, number, epoch_base: 1 << 20 }).await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(moved.rows_on(moved.source), rows);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_window_of_commands_is_repeated_after_the_target_refuses_one() {
+    let node = Box::pin(node()).await;
+    let (written, faults) = (fill(&node, 120).await, node.disk.faults());
+    faults.set_sync_delay(Device::Rows, Duration::from_millis(20));
+    let stored = faults.payload_locations().len();
+    let moved = Move::begin(&node, "t").await;
+    // The first window has six large batches. The disk is full for a moment in the second.
+    while faults.payload_locations().len() <= stored + 6 {
+        run_turns(1).await;
+    }
+    faults.set_full(Device::Payloads, true);
+    run_turns(2).await;
+    faults.set_full(Device::Payloads, false);
+    assert_eq!(moved.outcome().await, MoveOutcome::Committed);
+    assert_eq!(values(&node).await, written);
 }

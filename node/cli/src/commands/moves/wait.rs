@@ -12,7 +12,7 @@ use super::print;
 use crate::commands::CommandError;
 use crate::commands::output::{counted, line};
 
-/// The interval between polls doubles from the first value to the second, because small partitions
+/// The interval between polls grows from the first value to the second, because small partitions
 /// move quickly.
 const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 /// Minimum interval between progress lines.
@@ -56,7 +56,7 @@ impl<'a> Waiter<'a> {
         let mut active_at = Instant::now();
         while moves.iter().any(|it| !it.finished) && active_at.elapsed() < CLEANUP_TIMEOUT {
             tokio::time::sleep(interval).await;
-            interval = (interval * 2).min(POLL_INTERVALS[1]);
+            interval = (interval * 11 / 10).min(POLL_INTERVALS[1]);
             let text = match self.refresh(&mut moves).await {
                 Ok(()) => progress(&moves),
                 Err(error) if is_transient(&error) => error.message,

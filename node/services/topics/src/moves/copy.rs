@@ -1,18 +1,20 @@
 //! Sends the rows of a moving partition to its target: first those that it lacks, then the changed
 //! ones.
 //!
-//! Memory: one command, and the [tracked keys](Tracking).
+//! Memory: a window of commands, and the [tracked keys](Tracking).
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kontiki_shards::leader_read::{ReadAhead, ReadContext};
+use kontiki_shards::memory::Share;
 use kontiki_shards::moves::{ChangedKeys, Tracking};
 use kontiki_shards::wire::DigestQuery;
 use kontiki_shards::{Error, Routing};
 use kontiki_state::partition::moves::{ChangedRow, Changes, ClearedRange, Step};
-use kontiki_state::partition::{PartitionState, decode_batch};
+use kontiki_state::partition::{PartitionState, Reply, decode_batch};
 use kontiki_storage::Family;
 use kontiki_storage::blocking;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
@@ -22,13 +24,15 @@ use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use tokio::time::Instant;
 
 use super::compare::{self, copied_size, payload_of};
-use super::pace::{COMMAND_BYTES_MAX, Pace, Pass, too_busy};
+use super::pace::{COMMAND_BYTES_MAX, Pace, Pass, WINDOW_BYTES_MAX, too_busy};
 use super::step::Steps;
 
 /// Maximum number of outdated ranges that one command removes from the target.
 const OUTDATED_RANGES_MAX: usize = 64;
 /// Maximum number of rows or ranges in a command.
 const ROWS_MAX: usize = 2_048;
+/// Maximum number of commands in flight.
+const COMMANDS_MAX: usize = 32;
 /// The first pass sends the changed rows whenever their keys use this much memory.
 const TRACKED_BYTES: usize = 256 << 10;
 
@@ -36,6 +40,14 @@ const TRACKED_BYTES: usize = 256 << 10;
 /// and longer than [`LONG_PASS`]. It would otherwise fill the target's disks, and never catch up.
 const GROWING_PASSES_MAX: u32 = 5;
 const LONG_PASS: Duration = Duration::from_secs(2);
+
+/// A command in flight.
+struct SentCommand<'a> {
+    reply: BoxFuture<'a, Result<Reply, Error>>,
+    /// The total size of the attempt's earlier commands.
+    earlier_bytes: usize,
+    _memory: Option<Share>,
+}
 
 /// One attempt to copy a partition.
 pub(super) struct Copier<'a> {
@@ -54,6 +66,11 @@ pub(super) struct Copier<'a> {
     changes: Changes,
     payloads: Vec<Bytes>,
     bytes: usize,
+    in_flight: VecDeque<SentCommand<'a>>,
+    /// No command is sent while this many bytes are in flight.
+    window_bytes: usize,
+    /// The total size of the attempt's commands.
+    sent_bytes: usize,
     /// The number of rows in the last command, so that scans do not read many more.
     sent_rows: usize,
     /// The commands of the last pass, and the number of growing passes in a row.
@@ -93,6 +110,9 @@ impl<'a> Copier<'a> {
             changes,
             payloads,
             bytes,
+            in_flight: VecDeque::new(),
+            window_bytes: WINDOW_BYTES_MAX,
+            sent_bytes: 0,
             sent_rows: 0,
             trend: (0, 0),
             has_stalled: false,
@@ -111,11 +131,15 @@ impl<'a> Copier<'a> {
             if self.unread.is_empty() {
                 self.compare().await?;
             }
-            let started = Instant::now();
-            self.read_unread(pace.as_ref().map_or(COMMAND_BYTES_MAX, |it| it.command_bytes))
-                .await?;
-            let bytes = self.bytes;
-            self.send().await?;
+            self.window_bytes = pace.as_ref().map_or(WINDOW_BYTES_MAX, |it| it.window_bytes);
+            let (started, earlier) = (Instant::now(), self.sent_bytes);
+            while !self.unread.is_empty() && self.sent_bytes - earlier < self.window_bytes {
+                self.read_unread(pace.as_ref().map_or(COMMAND_BYTES_MAX, Pace::command_bytes))
+                    .await?;
+                self.send().await?;
+            }
+            self.flush().await?;
+            let bytes = self.sent_bytes - earlier;
             let interval =
                 pace.as_mut().filter(|_| bytes > 0).map(|it| it.interval(bytes, started.elapsed()));
             if self.tracking.bytes() >= TRACKED_BYTES {
@@ -214,6 +238,7 @@ impl<'a> Copier<'a> {
             self.add(row_key, value, &mut ReadAhead::default()).await?;
         }
         self.send().await?;
+        self.flush().await?;
         let pass = Pass { took: started.elapsed(), commands: self.changes.sequence - earlier };
         let has_grown = pass.commands > self.trend.0 && pass.took > LONG_PASS;
         self.trend = (pass.commands, if has_grown { self.trend.1 + 1 } else { 0 });
@@ -262,9 +287,18 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
+    /// Sends the next command once the window has room, without waiting for its reply.
     async fn send(&mut self) -> Result<(), Error> {
         if self.changes.rows.is_empty() && self.changes.cleared.is_empty() {
             return Ok(());
+        }
+        let memory = &self.reading.node.memory;
+        while let Some(oldest) = self.in_flight.front()
+            && (self.sent_bytes - oldest.earlier_bytes >= self.window_bytes
+                || self.in_flight.len() == COMMANDS_MAX
+                || memory.is_under_pressure())
+        {
+            self.complete_oldest().await?;
         }
         self.sent_rows = self.changes.rows.len();
         let Changes { attempt, sequence, .. } = self.changes;
@@ -275,10 +309,32 @@ impl<'a> Copier<'a> {
         }
         let step = Step::Copy(std::mem::replace(&mut self.changes, next));
         let payloads = std::mem::take(&mut self.payloads);
-        self.bytes = 0;
+        let is_pipelined = !self.in_flight.is_empty();
+        self.in_flight.push_back(SentCommand {
+            reply: self.steps.submit((self.target, Routing::Forward), step, payloads, is_pipelined),
+            earlier_bytes: self.sent_bytes,
+            _memory: is_pipelined.then(|| memory.force_reserve(self.bytes)),
+        });
+        self.sent_bytes += std::mem::take(&mut self.bytes);
+        // Cached rows are read without suspending this task.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// Waits until the target has applied all commands.
+    async fn flush(&mut self) -> Result<(), Error> {
+        while !self.in_flight.is_empty() {
+            self.complete_oldest().await?;
+        }
+        Ok(())
+    }
+
+    async fn complete_oldest(&mut self) -> Result<(), Error> {
+        let Some(oldest) = self.in_flight.pop_front() else { return Ok(()) };
         let started = Instant::now();
-        Box::pin(self.steps.propose((self.target, Routing::Forward), step, payloads)).await?;
-        self.has_stalled |= sequence > 0 && started.elapsed() > LONG_PASS.max(self.slowest * 4);
+        oldest.reply.await?;
+        self.has_stalled |=
+            oldest.earlier_bytes > 0 && started.elapsed() > LONG_PASS.max(self.slowest * 4);
         self.slowest = started.elapsed().max(self.slowest * 7 / 8);
         Ok(())
     }

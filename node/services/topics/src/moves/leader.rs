@@ -147,6 +147,14 @@ async fn finish(
     reports: &Semaphore,
 ) -> Result<(), Error> {
     let Steps { node, partition, number, .. } = steps;
+    // A salvage can invalidate the target's copy until the applied `Prepare` is on disk. The source
+    // then has the only complete copy, from which `kontiki recover` can restore the partition.
+    if shard != record.target
+        && record.host() == record.target
+        && record.unreported.contains(&record.target)
+    {
+        steps.finish(record.target, true).await?;
+    }
     steps.finish(shard, record.host() == shard).await?;
     let permit = reports.acquire().await;
     steps.record(MoveCommand::Finished { partition, number, shard }).await?;

@@ -1,7 +1,8 @@
 //! Sizes and spaces the commands of a copy, and decides when it has caught up. It does no I/O.
 //!
-//! A command's duration consists of the latency of a commit, which costs other clients nothing,
-//! and the time in which it occupies, or waits for, links, disks and cores.
+//! The first pass sends a window of commands at once. Its duration consists of the latency of a
+//! commit, which costs other clients nothing, and the time in which it occupies, or waits for,
+//! links, disks and cores.
 
 use std::time::Duration;
 
@@ -15,6 +16,9 @@ const COMMAND_BYTES_MIN: usize = 256 << 10;
 /// That size at a high latency, and the size of a command with changed rows, which must outpace the
 /// partition's writers.
 pub(super) const COMMAND_BYTES_MAX: usize = 2 << 20;
+/// A large window has this many commands, so that reading, sending and storing them overlap.
+const WINDOW_COMMANDS: usize = 4;
+pub(super) const WINDOW_BYTES_MAX: usize = WINDOW_COMMANDS * COMMAND_BYTES_MAX;
 /// Any further latency counts as load.
 const LATENCY_MAX: Duration = Duration::from_millis(250);
 /// Without a configured rate, the first pass is idle this many times as long as it was busy.
@@ -38,10 +42,10 @@ pub(super) fn too_busy() -> Error {
 pub(super) struct Pace {
     /// 0 if no rate is configured.
     bytes_per_second: u64,
-    /// The duration of the fastest command.
+    /// The duration of the fastest window.
     latency: Duration,
-    /// The size of the next command.
-    pub command_bytes: usize,
+    /// The size of the next window.
+    pub window_bytes: usize,
 }
 
 impl Pace {
@@ -50,26 +54,32 @@ impl Pace {
         Self {
             bytes_per_second,
             latency: latency.min(LATENCY_MAX),
-            command_bytes: COMMAND_BYTES_MIN,
+            window_bytes: COMMAND_BYTES_MIN,
         }
     }
 
-    /// Records a command, and returns the time from its start to the start of the next.
+    pub(super) fn command_bytes(&self) -> usize {
+        (self.window_bytes / WINDOW_COMMANDS).max(COMMAND_BYTES_MIN)
+    }
+
+    /// Records a window, and returns the time from its start to the start of the next.
     pub(super) fn interval(&mut self, bytes: usize, took: Duration) -> Duration {
         self.latency = self.latency.min(took);
         let busy = took.saturating_sub(self.latency);
         let (interval, is_at_rate) = match self.bytes_per_second {
-            0 => (took + (busy * IDLE_FACTOR).min(IDLE_MAX), false),
+            0 => (took + (busy * IDLE_FACTOR).saturating_sub(self.latency).min(IDLE_MAX), false),
             rate => {
                 let interval = Duration::from_secs_f64(bytes as f64 / rate as f64);
                 (interval, interval >= took)
             }
         };
-        // A write behind a larger command then waits for about one more commit.
-        if busy < self.latency && bytes >= self.command_bytes && !is_at_rate {
-            self.command_bytes = (self.command_bytes * 2).min(COMMAND_BYTES_MAX);
+        // A write behind a larger window then waits for about one more commit.
+        if busy < self.latency && bytes >= self.window_bytes && !is_at_rate {
+            let factor = if busy * 3 < self.latency && self.bytes_per_second == 0 { 4 } else { 2 };
+            self.window_bytes = (self.window_bytes * factor).min(WINDOW_BYTES_MAX);
         } else if busy > self.latency * 2 {
-            self.command_bytes = (self.command_bytes / 2).max(COMMAND_BYTES_MIN);
+            let divisor = if busy > self.latency * 8 { 8 } else { 2 };
+            self.window_bytes = (self.window_bytes / divisor).max(COMMAND_BYTES_MIN);
         }
         interval
     }
@@ -115,12 +125,11 @@ mod tests {
 
     const MS: fn(u64) -> Duration = Duration::from_millis;
 
-    /// Returns the command size, and the busy share of the time in percent, after ten commands.
+    /// Returns the window size, and the busy share of the time in percent, after ten windows.
     fn settle(pace: &mut Pace, latency_ms: u64, bytes_per_ms: usize) -> (usize, u128) {
         let mut last = (0, 0);
         for _ in 0..10 {
-            let (bytes, busy) =
-                (pace.command_bytes, MS((pace.command_bytes / bytes_per_ms) as u64));
+            let (bytes, busy) = (pace.window_bytes, MS((pace.window_bytes / bytes_per_ms) as u64));
             let interval = pace.interval(bytes, MS(latency_ms) + busy);
             last = (bytes, 100 * busy.as_millis() / interval.as_millis());
         }
@@ -128,16 +137,16 @@ mod tests {
     }
 
     #[test]
-    fn latency_enlarges_commands_and_load_shrinks_and_delays_them() {
+    fn latency_enlarges_windows_and_load_shrinks_and_delays_them() {
         let mut distant = Pace::new(0, MS(100));
-        assert_eq!(settle(&mut distant, 100, 50_000), (COMMAND_BYTES_MAX, 15));
-        assert_eq!(settle(&mut distant, 100, 625), (COMMAND_BYTES_MIN, 23));
-        assert_eq!(settle(&mut Pace::new(0, MS(1)), 1, 50_000), (COMMAND_BYTES_MIN, 23));
+        assert_eq!(settle(&mut distant, 100, 50_000), (WINDOW_BYTES_MAX, 25));
+        assert_eq!(settle(&mut distant, 100, 625), (COMMAND_BYTES_MIN, 25));
+        assert_eq!(settle(&mut Pace::new(0, MS(1)), 1, 50_000), (COMMAND_BYTES_MIN, 25));
         assert_eq!(distant.interval(1, MS(9_000)), MS(9_000) + IDLE_MAX);
     }
 
     #[test]
-    fn a_configured_rate_applies_with_the_smallest_commands_that_reach_it() {
+    fn a_configured_rate_applies_with_the_smallest_windows_that_reach_it() {
         assert_eq!(Pace::new(500, MS(1)).interval(1_000, MS(10)), MS(2_000));
         assert_eq!(settle(&mut Pace::new(4 << 20, MS(100)), 100, 50_000).0, 512 << 10);
     }

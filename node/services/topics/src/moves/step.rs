@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kontiki_shards::wire::{DigestQuery, RangeDigest, call};
 use kontiki_shards::{Backoff, Error, Node, ProposeOptions, Retries, Routing};
 use kontiki_state::catalog::{self, MoveCommand, PartitionMove};
@@ -34,23 +35,49 @@ impl<'a> Steps<'a> {
     /// Proposes a step, and repeats it after retryable errors.
     pub(super) async fn propose(
         self,
-        (shard, routing): (ShardId, Routing),
+        to: (ShardId, Routing),
         step: Step,
         payloads: Vec<Bytes>,
     ) -> Result<Reply, Error> {
+        self.submit(to, step, payloads, false).await
+    }
+
+    /// Like [`propose`](Self::propose), but sends the step at once. Poll the result only after
+    /// those of earlier steps: a step that `is_pipelined` is refused if one of them has failed, so
+    /// it is then repeated after any error.
+    pub(super) fn submit(
+        self,
+        (shard, routing): (ShardId, Routing),
+        step: Step,
+        payloads: Vec<Bytes>,
+        mut is_pipelined: bool,
+    ) -> BoxFuture<'a, Result<Reply, Error>> {
         let Self { node, partition, number, timeout } = self;
         let command = shard::Command::from(Command::Move { partition, number, step }).encode();
-        let (deadline, mut backoff) = (Instant::now() + timeout, BACKOFF);
-        let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
-        let options = ProposeOptions { routing, ..options };
-        loop {
-            match node.call(shard, command.clone(), payloads.clone(), options).await {
-                Ok(shard::Reply::Partition(reply)) => return Ok(reply),
-                Ok(other) => return Err(unexpected(&other)),
-                Err(error) if error.is_retryable() && backoff.wait_before(deadline).await => {}
-                Err(error) => return Err(error),
+        let call = move |deadline| {
+            let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
+            node.call(
+                shard,
+                command.clone(),
+                payloads.clone(),
+                ProposeOptions { routing, ..options },
+            )
+        };
+        let mut attempt = call(Instant::now() + timeout);
+        Box::pin(async move {
+            let (deadline, mut backoff) = (Instant::now() + timeout, BACKOFF);
+            loop {
+                match attempt.await {
+                    Ok(shard::Reply::Partition(reply)) => return Ok(reply),
+                    Ok(other) => return Err(unexpected(&other)),
+                    Err(error)
+                        if (is_pipelined || error.is_retryable())
+                            && backoff.wait_before(deadline).await => {}
+                    Err(error) => return Err(error),
+                }
+                (attempt, is_pipelined) = (call(deadline), false);
             }
-        }
+        })
     }
 
     /// Repeats a step that removes batches until none remains. Returns the epoch base of the
