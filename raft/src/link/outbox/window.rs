@@ -103,7 +103,9 @@ impl Window {
         }
         self.round_trip = self.round_trip.min(elapsed);
         let target = self.round_trip + QUEUE_TARGET.max(shortest);
-        let ratio = target.div_duration_f64(elapsed).min(2.0);
+        // On a long round trip without a queue, the target alone would let the window grow slowly.
+        let headroom = QUEUE_TARGET.div_duration_f64(elapsed.saturating_sub(self.round_trip));
+        let ratio = target.div_duration_f64(elapsed).max(headroom).min(2.0);
         let fitting = (receipt.in_transit as f64 * ratio) as usize;
         // An early receipt is no reason to shrink, and one late receipt may be a pause of the peer.
         let least = if elapsed <= target { self.limit } else { self.limit / 2 };
