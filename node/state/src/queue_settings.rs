@@ -392,12 +392,15 @@ impl QueueSettings {
         self.limit_scope == LimitScope::Ready && self.is_limited() && !self.fifo
     }
 
+    /// Whether messages can afford to be leased early, which costs an attempt if a node then fails.
+    pub fn has_spare_attempts(&self) -> bool {
+        self.attempts_max == 0 || self.attempts_max > 3
+    }
+
     /// Whether a gateway may lease messages a few milliseconds before it delivers them, and store
     /// their acknowledgements a few milliseconds late. This is false if that would change which
     /// message is delivered or dropped next, or what a message's history shows.
     pub fn allows_read_ahead(&self) -> bool {
-        // A gateway's failure costs the buffered messages one attempt.
-        let has_spare_attempts = self.attempts_max == 0 || self.attempts_max > 3;
         // Only AMQP's quorum queues set `priority_min`. All of them have priorities, used or not.
         let is_ordered =
             self.fifo || self.fair_groups || self.priority_max > 0 && self.priority_min == 0;
@@ -405,7 +408,7 @@ impl QueueSettings {
         let is_ordered = is_ordered || self.single_active_consumer;
         let is_restricted =
             self.is_limited() || self.breaker.is_some() || self.in_flight_max < 10_000;
-        has_spare_attempts && !is_ordered && !is_restricted && self.track_ms == 0
+        self.has_spare_attempts() && !is_ordered && !is_restricted && self.track_ms == 0
     }
 
     /// Whether `length_max` or `bytes_max` can cause a message to be rejected.

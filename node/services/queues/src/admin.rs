@@ -316,7 +316,7 @@ impl Queues {
             && counts.available >= READ_AHEAD_BACKLOG_MIN;
         let mut all = 0;
         loop {
-            let queue = location.partition;
+            let (queue, started) = (location.partition, tokio::time::Instant::now());
             let command = Command::Purge { queue, before, limit: PURGE_BATCH_MAX };
             let deadline = self.node.default_deadline();
             let reply = self.node.call_queue(location.shard, command, Vec::new(), deadline).await;
@@ -329,7 +329,8 @@ impl Queues {
                 if !std::mem::take(&mut awaits_buffers) {
                     break;
                 }
-                tokio::time::sleep(READ_AHEAD_WAIT).await;
+                // The messages also travel to their gateway and back.
+                tokio::time::sleep(READ_AHEAD_WAIT + started.elapsed()).await;
             }
         }
         let mut has_more =

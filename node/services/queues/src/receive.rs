@@ -149,6 +149,7 @@ impl Queues {
         if max == 0 && !may_pipeline {
             return Ok(Vec::new());
         }
+        let is_pipelined = receive.is_pipelined && may_pipeline && settings.has_spare_attempts();
         let margin = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
         let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + margin;
         let recipient = (settings.track_ms > 0).then(|| receive.recipient.describe(&consumer));
@@ -179,7 +180,7 @@ impl Queues {
             None => self.lease(location, request, deadline).await.map(|(leased, _)| Some(leased)),
             Some(consumer) => {
                 let lease = |identity, continues: Option<bool>| {
-                    let continues = continues.filter(|_| receive.is_pipelined && may_pipeline);
+                    let continues = continues.filter(|has_more| *has_more || is_pipelined);
                     let attachment = Some(identity);
                     self.lease(
                         location,

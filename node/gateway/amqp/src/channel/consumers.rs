@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_broker::memory::Share;
-use kontiki_broker::queues::{Action, Attachment, Departure};
+use kontiki_broker::queues::{Action, Attachment, Departure, MESSAGES_MAX};
 use kontiki_broker::{Error, Kind};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -130,7 +130,8 @@ impl Consumer {
 
     fn accept(&mut self, messages: Vec<OutboundMessage>, unacked: &mut Unacked) {
         let now = Instant::now();
-        if !messages.is_empty() {
+        // A response that leaves credit unused has probably waited for its messages.
+        if messages.len() >= self.requested.unwrap_or(1).min(MESSAGES_MAX) {
             self.read_ahead.record_receive(now - self.requested_at);
         }
         if let Some(credit) = self.requested.take() {

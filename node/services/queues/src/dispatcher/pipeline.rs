@@ -214,6 +214,7 @@ impl Dispatcher {
                 waiter.turn = unused.map_or(waiter.turn, |(previous, _)| previous);
                 // A receive that always had a command in flight would never time out.
                 waiter.is_pipelined &= Instant::now() < waiter.until;
+                self.has_refills |= waiter.wanted.max == 0;
                 self.schedule.add(waiter.until);
             } else if waiter.responder.is_some() && waiter.progress.granted.is_empty() {
                 served.push(request.id);

@@ -61,12 +61,17 @@ impl Dispatcher {
         let has_attempted = self.has_attempted();
         let mut is_searching = None;
         for _ in 0..self.waiting.len() {
-            let waiter = self.waiting.pop_front().expect("the loop runs once per element");
+            let mut waiter = self.waiting.pop_front().expect("the loop runs once per element");
             let mut is_late = (has_attempted || waiter.responder.is_none()) && waiter.until <= now;
             if is_late && waiter.wanted.is_sqs {
                 is_late = !*is_searching.get_or_insert_with(|| self.is_search_unfinished());
             }
-            let has_ended = (is_late || gone.contains(&waiter.consumer)) && !waiter.is_leasing();
+            let is_gone = gone.contains(&waiter.consumer);
+            if is_gone && waiter.is_leasing() {
+                // It then ends with its commands, like a refill.
+                (waiter.wanted.max, waiter.read_ahead) = (0, 0);
+            }
+            let has_ended = (is_late || is_gone) && !waiter.is_leasing();
             if has_ended || waiter.is_abandoned() {
                 self.result(waiter, Ok(Vec::new()));
             } else {

@@ -126,11 +126,10 @@ impl QueueConsumer {
                         send_messages(sink, messages).await;
                         continue;
                     }
-                    // The next receive with credit reports an error that persists.
+                    // After an error, the attach below returns what the refill may have leased.
                     _ if is_refill => {
                         has_demand = false;
                         sink.send(Ok(Vec::new())).await;
-                        continue;
                     }
                     Ok(_) => continue,
                     // Closing the channel for a lost batch could delete an auto-delete queue.
