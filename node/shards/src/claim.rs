@@ -14,6 +14,11 @@ impl Claim {
     pub fn take(&self) -> bool {
         !self.0.swap(true, Ordering::AcqRel)
     }
+
+    /// Undoes a successful [`take`](Self::take), because the write is known not to be applied.
+    pub fn release(&self) {
+        self.0.store(false, Ordering::Release);
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kontiki_shards::{Error, PartitionLocation};
-use kontiki_state::catalog::FeatureLevel;
 use tokio::time::{Instant, timeout_at};
 
 use crate::messages::message::BATCH_BYTES;
@@ -63,20 +62,18 @@ pub(crate) struct BatchTask<T: BatchedCall> {
 }
 
 impl<T: BatchedCall> BatchTask<T> {
-    /// Waits until a further command should join those in flight. Unless the caller `has_batch`,
-    /// [`Self::next`] then returns at least one call. Call it again whenever a command completes.
-    pub(crate) async fn next_is_due(&self, has_batch: bool) {
+    /// Waits until a further command should join those in flight. [`Self::next`] then returns
+    /// at least one call. Call it again whenever a command completes.
+    pub(crate) async fn next_is_due(&self) {
         let (node, location) = (&self.queues.node, self.location);
         let buffered = |size| {
             poll_fn(move |it| {
                 T::pending(&self.queues).lock().poll_size(location.partition, size, it)
             })
         };
-        if !has_batch {
-            buffered(Size::default()).await;
-        }
-        let due = node.router.next_command_at(location.shard, self.taken_at, has_batch);
-        match due.filter(|_| node.supports(FeatureLevel::CHECKED_ORDER)) {
+        buffered(Size::default()).await;
+        let due = node.router.next_command_at(location.shard, self.taken_at, false);
+        match due.filter(|_| node.router.checks_order(location.shard)) {
             None => pending().await,
             Some(due) if due <= Instant::now() => {}
             // A batch that becomes full goes earlier.

@@ -35,8 +35,8 @@ pub(crate) struct SendCall {
     pub(crate) deadline: Instant,
     pub(crate) responder: SendResponder,
     /// Taken either to propose this send or to cancel it on timeout, so that only one of the two
-    /// happens. `None` once the send has been proposed.
-    pub(crate) claim: Option<Claim>,
+    /// happens.
+    pub(crate) claim: Claim,
     /// The memory reserved for the messages. It stays reserved while they exist, even if the caller
     /// stops waiting.
     pub(crate) share: Option<Arc<Share>>,

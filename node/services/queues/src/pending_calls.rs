@@ -127,6 +127,18 @@ impl<T: BatchItem> CallBuffer<T> {
         all
     }
 
+    /// Returns taken requests to the front of the buffer, even if that exceeds its limit.
+    pub(crate) fn put_back(&mut self, queue: PartitionId, requests: Vec<T>) {
+        let Some(waiting) = self.queues.get_mut(&queue) else { return };
+        for request in requests.into_iter().rev() {
+            let Size { messages, bytes } = request.size();
+            self.messages += messages;
+            waiting.size.messages += messages;
+            waiting.size.bytes += bytes;
+            waiting.calls.push_front(request);
+        }
+    }
+
     /// Takes the buffered requests that match `condition`, in order.
     pub(crate) fn take_if(
         &mut self,

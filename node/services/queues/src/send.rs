@@ -118,7 +118,7 @@ impl Queues {
         let (responder, mut response) = oneshot::channel();
         let (claim, router) = (Claim::default(), self.node.router.clone());
         let started = records.and_then(|(records, attributes, aliases)| {
-            let (claim, position) = (Some(claim.clone()), position.clone());
+            let (claim, position) = (claim.clone(), position.clone());
             let call = SendCall {
                 records,
                 attributes,
@@ -271,7 +271,7 @@ impl BatchedCall for SendCall {
     }
 
     fn serve(task: BatchTask<Self>, first: Self) -> BoxFuture<'static, ()> {
-        Box::pin(SendWindow::new(task, first).run())
+        Box::pin(SendWindow::new(task).run(first))
     }
 }
 
@@ -369,10 +369,9 @@ impl SendCall {
 
     /// Returns the call if it may be proposed. Fails it if it is too late, or if it would overtake
     /// an earlier message that its gateway will retry.
-    fn start(mut self, queues: &Queues, location: PartitionLocation, now: Instant) -> Option<Self> {
-        let is_canceled = self.claim.take().is_some_and(|claim| !claim.take());
+    fn start(self, queues: &Queues, location: PartitionLocation, now: Instant) -> Option<Self> {
         let allowed = match &self.position {
-            _ if is_canceled || self.deadline <= now => {
+            _ if !self.claim.take() || self.deadline <= now => {
                 Err(queues.node.router.no_leader(location.shard))
             }
             Some(position) => position.attempt.check(Some(location.topic), position.number),

@@ -217,7 +217,7 @@ async fn serve_settlements(mut task: BatchTask<SettleCall>, first: SettleCall) {
             tokio::select! {
                 biased;
                 () = oldest => drop(in_flight.pop_front()),
-                () = task.next_is_due(false), if !is_moving => {
+                () = task.next_is_due(), if !is_moving => {
                     is_moving = queues.node.catalog.read(|it| may_be_refused(it, location));
                     if !is_moving {
                         break;

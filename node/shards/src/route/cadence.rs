@@ -27,6 +27,13 @@ impl Router {
         (INTERVAL_PER_COMMAND * u32::try_from(in_flight).unwrap_or(u32::MAX)).max(INTERVAL_MIN)
     }
 
+    /// Whether the shard checks the order of the commands in flight. A replica that runs an older
+    /// release then stops before it reaches them.
+    #[must_use]
+    pub fn checks_order(&self, shard: ShardId) -> bool {
+        self.pipeline(shard).lock().window.is_checked
+    }
+
     /// Returns when a stage with commands in flight may send its next one, or `None` if one of them
     /// must complete first. A command `is_full` if waiting would not make it larger.
     #[must_use]

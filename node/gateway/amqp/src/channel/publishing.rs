@@ -147,6 +147,11 @@ impl PublishPipeline {
         };
         let Some(mut batch) = oldest else { return Ok(()) };
         while let Some(next) = self.take_completed() {
+            // A retry must not delay the confirms of the batches before it.
+            if next.has_failure() {
+                self.in_flight.push_front(Box::pin(std::future::ready(next)));
+                break;
+            }
             batch.append(next);
         }
         if let Some(round) = self.round.take_if(|_| batch.has_failure()) {

@@ -18,11 +18,13 @@ use crate::calls::SendCall;
 use crate::pacing::SendDelay;
 use crate::writer::{PendingWrite, WriteReply};
 
+/// The router's limits do not count the commands that were refused while the oldest one waits for
+/// a move.
+const COMMANDS_MAX: usize = 64;
+
 pub(super) struct SendWindow {
     task: BatchTask<SendCall>,
     in_flight: VecDeque<(PendingWrite, Vec<SendCall>)>,
-    /// The batches to propose before the buffered calls.
-    unsent: VecDeque<Vec<SendCall>>,
     /// The limit on `in_flight`. It restarts at 1 after a failure, so that a full queue is not sent
     /// a whole window for each rejection.
     limit: usize,
@@ -30,13 +32,13 @@ pub(super) struct SendWindow {
 }
 
 impl SendWindow {
-    pub(super) fn new(task: BatchTask<SendCall>, first: SendCall) -> Self {
-        let (in_flight, unsent) = (VecDeque::new(), VecDeque::from([vec![first]]));
-        Self { task, in_flight, unsent, limit: usize::MAX, delay: SendDelay::default() }
+    pub(super) fn new(task: BatchTask<SendCall>) -> Self {
+        Self { task, in_flight: VecDeque::new(), limit: COMMANDS_MAX, delay: SendDelay::default() }
     }
 
     /// Stores the partition's sends until none is left.
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(mut self, first: SendCall) {
+        self.propose(vec![first]).await;
         let (queues, queue) = (Arc::clone(&self.task.queues), self.task.location.partition);
         loop {
             let has_room = self.in_flight.len() < self.limit && !self.delay.holds_sends();
@@ -49,12 +51,12 @@ impl SendWindow {
                         self.finish_oldest(reply).await;
                         continue;
                     }
-                    () = self.task.next_is_due(!self.unsent.is_empty()), if has_room => {}
+                    () = self.task.next_is_due(), if has_room => {}
                 }
             } else {
                 self.delay.end(&queues, queue).await;
             }
-            let calls = self.unsent.pop_front().unwrap_or_else(|| self.task.next());
+            let calls = self.task.next();
             if calls.is_empty() {
                 return;
             }
@@ -80,7 +82,7 @@ impl SendWindow {
             }
             // The calls will be stored separately, which must wait for the earlier commands.
             Err(_) => {
-                self.unsent.push_front(calls);
+                self.put_back(calls);
                 self.limit = 1;
             }
         }
@@ -98,11 +100,11 @@ impl SendWindow {
         // The command may succeed on its own, and then also follows a move.
         if write.has_predecessor() && reply.as_ref().is_err_and(|error| !is_unknown(error)) {
             self.withdraw_in_flight();
-            return self.unsent.push_front(calls);
+            return self.put_back(calls);
         }
         let written = queues.finish_write(location, write, reply, &calls).await.swap_remove(0);
         match &written {
-            Ok(_) => self.limit = self.limit.saturating_add(1),
+            Ok(_) => self.limit = COMMANDS_MAX.min(self.limit + 1),
             // The later commands may have been stored, so each needs its own reply.
             Err(error) if is_unknown(error) => self.limit = 1,
             Err(_) => self.withdraw_in_flight(),
@@ -110,12 +112,17 @@ impl SendWindow {
         finish_calls(&queues, location, calls, written).await;
     }
 
-    /// Takes back the calls in flight, whose predecessor was definitely not stored.
+    /// Buffers the calls in flight again, whose predecessor was definitely not stored.
     fn withdraw_in_flight(&mut self) {
         self.limit = 1;
-        for (_, calls) in self.in_flight.drain(..).rev() {
+        while let Some((_, calls)) = self.in_flight.pop_back() {
             self.delay.command_finished();
-            self.unsent.push_front(calls);
+            self.put_back(calls);
         }
+    }
+
+    fn put_back(&self, calls: Vec<SendCall>) {
+        calls.iter().for_each(|call| call.claim.release());
+        self.task.queues.sends.lock().put_back(self.task.location.partition, calls);
     }
 }
