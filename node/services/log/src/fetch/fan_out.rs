@@ -200,18 +200,17 @@ impl<'a> FanOut<'a> {
         Box::pin(async move { (at, log.read_records(shard, fetch, deadline, routing).await) })
     }
 
-    /// Returns whether a partition has advanced.
     fn record_response(
         &mut self,
         at: usize,
         response: Result<Vec<Result<PartitionBatches, Error>>, Error>,
-    ) -> bool {
+    ) -> Progress {
         let ShardFetch { indexes, parts: requested, .. } = &self.shard_fetches[at];
-        let mut has_advanced = false;
+        let mut progress = Progress::None;
         match response {
             Ok(parts) => {
                 for ((index, requested), part) in indexes.iter().zip(requested).zip(parts) {
-                    has_advanced |= merge(&mut self.outcomes[*index], part, requested);
+                    progress = progress.max(merge(&mut self.outcomes[*index], part, requested));
                 }
             }
             Err(error) => {
@@ -221,7 +220,7 @@ impl<'a> FanOut<'a> {
                 }
             }
         }
-        has_advanced
+        progress
     }
 
     /// Fetches when all partitions are on one shard.
@@ -260,15 +259,15 @@ impl<'a> FanOut<'a> {
                 response = in_flight.next() => {
                     let Some((at, response)) = response else { return };
                     let failed = response.is_err();
-                    let has_advanced = self.record_response(at, response);
-                    if failed {
+                    let progress = self.record_response(at, response);
+                    if failed || progress == Progress::Complete {
                         return;
                     }
                     // Poll the shard again only if it returned new records. A shard ends a long
                     // poll early without records only when it is shutting down.
                     let buffered = self.buffered_bytes(at);
                     let full = buffered >= u64::from(self.shard_fetches[at].max_bytes);
-                    if has_advanced && !full && self.should_wait() {
+                    if progress == Progress::Advanced && !full && self.should_wait() {
                         in_flight.push(self.fetch_shard(at, 1, true));
                     }
                 }
@@ -324,19 +323,30 @@ impl<'a> FanOut<'a> {
     }
 }
 
-/// Adds a partition's next response to its `outcome`. Returns whether the partition has advanced.
+/// The effect of a response on a fetch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    None,
+    Advanced,
+    /// A partition has records that this fetch cannot return, so it must not wait.
+    Complete,
+}
+
+/// Adds a partition's next response to its `outcome`.
 fn merge(
     outcome: &mut Option<Result<PartitionBatches, Error>>,
     response: Result<PartitionBatches, Error>,
     requested: &FetchPart,
-) -> bool {
+) -> Progress {
     let earlier = outcome.iter_mut().flatten().find(|it| !it.batches.is_empty());
     let (earlier, PartitionBatches { mut fetched, batches }) = match (earlier, response) {
         (Some(earlier), Ok(later)) => (earlier, later),
         // The batches before a damaged one are returned first.
-        (Some(_), Err(error)) if error.is_damaged_batch() => return false,
+        (Some(_), Err(error)) if error.is_damaged_batch() => return Progress::Complete,
         (_, response) => {
-            return outcome.insert(response).as_ref().is_ok_and(|it| !it.batches.is_empty());
+            let has_batches =
+                outcome.insert(response).as_ref().is_ok_and(|it| !it.batches.is_empty());
+            return if has_batches { Progress::Advanced } else { Progress::None };
         }
     };
     // A leader exempts its first batch from the limit, and may have compacted or deleted records
@@ -346,7 +356,7 @@ fn merge(
     if batches.first().is_some_and(|first| !fits || base_offset(first) < next)
         || fetched.log_start_offset > requested.offset
     {
-        return false;
+        return Progress::Complete;
     }
     if let Some(known) = earlier.fetched.aborted.take() {
         let aborted = fetched.aborted.get_or_insert_default();
@@ -356,7 +366,7 @@ fn merge(
     }
     earlier.batches.extend(batches);
     earlier.fetched = fetched;
-    earlier.fetched.next_offset > next
+    if earlier.fetched.next_offset > next { Progress::Advanced } else { Progress::None }
 }
 
 fn bytes(batches: &[Bytes]) -> u64 {

@@ -33,6 +33,8 @@ const OUTDATED_RANGES_MAX: usize = 64;
 const ROWS_MAX: usize = 2_048;
 /// Maximum number of commands in flight.
 const COMMANDS_MAX: usize = 32;
+/// A full window of changed rows grows if it takes less than this, and otherwise shrinks.
+const WINDOW_DURATION: Duration = Duration::from_millis(250);
 /// The first pass sends the changed rows whenever their keys use this much memory.
 const TRACKED_BYTES: usize = 256 << 10;
 
@@ -66,7 +68,7 @@ pub(super) struct Copier<'a> {
     changes: Changes,
     payloads: Vec<Bytes>,
     bytes: usize,
-    in_flight: VecDeque<SentCommand<'a>>,
+    in_flight: Vec<SentCommand<'a>>,
     /// No command is sent while this many bytes are in flight.
     window_bytes: usize,
     /// The total size of the attempt's commands.
@@ -110,7 +112,7 @@ impl<'a> Copier<'a> {
             changes,
             payloads,
             bytes,
-            in_flight: VecDeque::new(),
+            in_flight: Vec::new(),
             window_bytes: WINDOW_BYTES_MAX,
             sent_bytes: 0,
             sent_rows: 0,
@@ -131,9 +133,10 @@ impl<'a> Copier<'a> {
             if self.unread.is_empty() {
                 self.compare().await?;
             }
-            self.window_bytes = pace.as_ref().map_or(WINDOW_BYTES_MAX, |it| it.window_bytes);
+            let window_bytes = pace.as_ref().map_or(WINDOW_BYTES_MAX, |it| it.window_bytes);
+            self.window_bytes = window_bytes;
             let (started, earlier) = (Instant::now(), self.sent_bytes);
-            while !self.unread.is_empty() && self.sent_bytes - earlier < self.window_bytes {
+            while !self.unread.is_empty() && self.sent_bytes - earlier < window_bytes {
                 self.read_unread(pace.as_ref().map_or(COMMAND_BYTES_MAX, Pace::command_bytes))
                     .await?;
                 self.send().await?;
@@ -293,12 +296,16 @@ impl<'a> Copier<'a> {
             return Ok(());
         }
         let memory = &self.reading.node.memory;
-        while let Some(oldest) = self.in_flight.front()
+        if let Some(oldest) = self.in_flight.first()
             && (self.sent_bytes - oldest.earlier_bytes >= self.window_bytes
                 || self.in_flight.len() == COMMANDS_MAX
                 || memory.is_under_pressure())
         {
-            self.complete_oldest().await?;
+            // Wait for all: after a refused command, the target would also refuse each new one.
+            let (started, bytes) = (Instant::now(), self.sent_bytes - oldest.earlier_bytes);
+            self.flush().await?;
+            let next = if started.elapsed() < WINDOW_DURATION { bytes * 2 } else { bytes / 2 };
+            self.window_bytes = next.clamp(1, WINDOW_BYTES_MAX);
         }
         self.sent_rows = self.changes.rows.len();
         let Changes { attempt, sequence, .. } = self.changes;
@@ -310,7 +317,7 @@ impl<'a> Copier<'a> {
         let step = Step::Copy(std::mem::replace(&mut self.changes, next));
         let payloads = std::mem::take(&mut self.payloads);
         let is_pipelined = !self.in_flight.is_empty();
-        self.in_flight.push_back(SentCommand {
+        self.in_flight.push(SentCommand {
             reply: self.steps.submit((self.target, Routing::Forward), step, payloads, is_pipelined),
             earlier_bytes: self.sent_bytes,
             _memory: is_pipelined.then(|| memory.force_reserve(self.bytes)),
@@ -323,19 +330,15 @@ impl<'a> Copier<'a> {
 
     /// Waits until the target has applied all commands.
     async fn flush(&mut self) -> Result<(), Error> {
-        while !self.in_flight.is_empty() {
-            self.complete_oldest().await?;
+        let Some(first) = self.in_flight.first() else { return Ok(()) };
+        let (is_first_window, mut longest) = (first.earlier_bytes == 0, Duration::ZERO);
+        for command in self.in_flight.drain(..) {
+            let started = Instant::now();
+            command.reply.await?;
+            longest = longest.max(started.elapsed());
         }
-        Ok(())
-    }
-
-    async fn complete_oldest(&mut self) -> Result<(), Error> {
-        let Some(oldest) = self.in_flight.pop_front() else { return Ok(()) };
-        let started = Instant::now();
-        oldest.reply.await?;
-        self.has_stalled |=
-            oldest.earlier_bytes > 0 && started.elapsed() > LONG_PASS.max(self.slowest * 4);
-        self.slowest = started.elapsed().max(self.slowest * 7 / 8);
+        self.has_stalled |= !is_first_window && longest > LONG_PASS.max(self.slowest * 4);
+        self.slowest = longest.max(self.slowest * 7 / 8);
         Ok(())
     }
 }

@@ -96,12 +96,12 @@ fn later_responses_extend_a_partition_within_its_limit() {
         let fetched = kontiki_shards::wire::Fetched { next_offset, aborted, ..Default::default() };
         merge(&mut outcome, Ok(PartitionBatches { fetched, batches }), &requested)
     };
-    assert!(add(vec![batch(0, 40)], 2, Some(vec![(9, 0), (8, 1)])));
-    assert!(!add(vec![], 2, None));
-    assert!(!add(vec![batch(1, 40)], 3, None), "the batches overlap");
-    assert!(add(vec![batch(2, 40)], 4, Some(vec![(8, 1), (7, 3)])));
-    assert!(add(vec![], 5, None), "a marker was skipped");
-    assert!(!add(vec![batch(5, 40)], 6, Some(vec![(6, 5)])), "the batch does not fit");
+    assert_eq!(add(vec![batch(0, 40)], 2, Some(vec![(9, 0), (8, 1)])), Progress::Advanced);
+    assert_eq!(add(vec![], 2, None), Progress::None);
+    assert_eq!(add(vec![batch(1, 40)], 3, None), Progress::Complete, "the batches overlap");
+    assert_eq!(add(vec![batch(2, 40)], 4, Some(vec![(8, 1), (7, 3)])), Progress::Advanced);
+    assert_eq!(add(vec![], 5, None), Progress::Advanced, "a marker was skipped");
+    assert_eq!(add(vec![batch(5, 40)], 6, Some(vec![(6, 5)])), Progress::Complete);
     let all = FetchedRecords::from(outcome.unwrap().unwrap());
     assert_eq!(all.batches, [batch(0, 40), batch(2, 40)]);
     assert_eq!((all.next_offset, all.aborted), (5, vec![(9, 0), (8, 1), (7, 3)]));
