@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from _clusters import Cluster
-from _processes import CACHE, HERE, KAFKA_TOOLS, PERF_TEST, cpu_seconds, java, resident_mib, run
+from _delays import Delays
+from _processes import CACHE, HERE, KAFKA_TOOLS, PERF_TEST, cpu_seconds, java, proportional_mib, run
 from harness import Failure, Word
 
 CLIENT = CACHE / "target/release/kontiki-compare"
@@ -37,25 +38,35 @@ class Meter:
 
     node_pids: list[int]
     client_pid: int
+    delays: Delays | None = None
+    delays_s: float = 0
+    syncs: int = 0
     broker_s: float = 0
     client_s: float = 0
     seconds: float = 0
     count: int = 0
 
+    def add_counters(self, sign: int) -> None:
+        self.broker_s += sign * cpu_seconds(self.node_pids)
+        self.client_s += sign * cpu_seconds([self.client_pid])
+        if self.delays:
+            self.delays_s += sign * self.delays.cpu_seconds()
+            self.syncs += sign * self.delays.syncs.value
+
     def start(self) -> None:
-        self.broker_s -= cpu_seconds(self.node_pids)
-        self.client_s -= cpu_seconds([self.client_pid])
+        self.add_counters(-1)
 
     def end(self, count: int, seconds: float) -> None:
-        self.broker_s += cpu_seconds(self.node_pids)
-        self.client_s += cpu_seconds([self.client_pid])
+        self.add_counters(1)
         self.count += count
         self.seconds += seconds
 
     def sample(self, **figures: float) -> Sample:
         if not self.count:
             raise Failure("no message was measured: increase --scale")
-        own = {"rate": self.count / self.seconds, "mib": resident_mib(self.node_pids)}
+        own = {"rate": self.count / self.seconds, "mib": proportional_mib(self.node_pids)}
+        if self.delays:
+            own |= {"syncs": self.syncs / self.count, "delay_cores": self.delays_s / self.seconds}
         broker, client = (1e6 * it / self.count for it in (self.broker_s, self.client_s))
         cores = (self.broker_s + self.client_s) / self.seconds
         return Sample(own | figures, broker, client, cores)
@@ -101,10 +112,16 @@ def client_command(
     return [CLIENT, protocol, cluster.addresses(protocol), name, workload, *parameters]
 
 
-def run_library(cluster: Cluster, protocol: str, workload: str, load: Mapping[str, int]) -> Sample:
+def run_library(
+    cluster: Cluster,
+    protocol: str,
+    workload: str,
+    load: Mapping[str, int],
+    delays: Delays | None = None,
+) -> Sample:
     """Runs a workload of the program in client/, which verifies the counts."""
     program = Program(*client_command(cluster, protocol, next(NAMES), workload, load))
-    meter = Meter(cluster.node_pids, program.child.pid)
+    meter = Meter(cluster.node_pids, program.child.pid, delays)
     sample, output = None, ""
     with program.lines() as lines:
         for line in lines:

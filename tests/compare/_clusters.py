@@ -33,6 +33,8 @@ class Cluster:
 
     # The offset of each protocol's port among a node's ports.
     protocols: Mapping[str, int]
+    # The offsets of the ports on which nodes connect to each other.
+    peer_offsets: tuple[int, ...] = (1,)
     # Whether it is paused between its turns, instead of being started again.
     is_kept = False
 
@@ -50,6 +52,12 @@ class Cluster:
 
     def addresses(self, protocol: str) -> str:
         return ",".join(self.address(n, self.protocols[protocol]) for n in NODES)
+
+    def peer_ports(self) -> list[int]:
+        return [self.port(node, offset) for node in NODES for offset in self.peer_offsets]
+
+    def install(self) -> None:
+        """Downloads or compiles the system, unless that has been done."""
 
     def launch(self) -> list[int]:
         """Starts the nodes, and returns their process ids."""
@@ -138,6 +146,9 @@ class Nats(Cluster):
         super().__init__(folder, base_port)
         self.is_synced = is_synced
 
+    def install(self) -> None:
+        nats_server()
+
     def launch(self) -> list[int]:
         routes = ", ".join(f'"nats://{self.address(node, 1)}"' for node in NODES)
         sync = ", sync_interval: always" if self.is_synced else ""
@@ -159,21 +170,31 @@ class Nats(Cluster):
 
 class Kafka(Cluster):
     protocols = {"kafka": 0}
+    peer_offsets = (1, 2)
     is_kept = True
+    ARTIFACTS = (f"org.apache.kafka:kafka_2.13:{KAFKA_VERSION}",)
     # The options of kafka-server-start.sh.
     JVM = (
         "-Xms1G -Xmx1G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:MaxInlineLevel=15 "
         "-XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent"
     )
 
+    def install(self) -> None:
+        java(self.ARTIFACTS)
+
     def settings(self, node: int) -> dict[str, object]:
-        plain, controller = self.address(node, 0), self.address(node, 1)
+        plain, controller, peer = (self.address(node, offset) for offset in range(3))
         voters = ",".join(f"{n}@{self.address(n, 1)}" for n in NODES)
         return {
             "process.roles": "broker,controller",
             "node.id": node,
             "log.dirs": self.folder / str(node),
-            "listeners": f"PLAINTEXT://{plain},CONTROLLER://{controller}",
+            "listeners": f"PLAINTEXT://{plain},CONTROLLER://{controller},PEER://{peer}",
+            # Replication has its own port, so that it can be delayed without the clients.
+            "inter.broker.listener.name": "PEER",
+            "listener.security.protocol.map": ",".join(
+                f"{name}:PLAINTEXT" for name in ("PLAINTEXT", "CONTROLLER", "PEER")
+            ),
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": voters,
             "min.insync.replicas": 2,
@@ -186,7 +207,7 @@ class Kafka(Cluster):
         }
 
     def launch(self) -> list[int]:
-        command = java([f"org.apache.kafka:kafka_2.13:{KAFKA_VERSION}"])
+        command = java(self.ARTIFACTS)
         files = [self.folder / f"{node}.properties" for node in NODES]
         for node, file in enumerate(files):
             settings = self.settings(node).items()
@@ -212,6 +233,9 @@ class RabbitMq(Cluster):
         "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false "
         f"-kernel net_ticktime {PAUSE_MAX_S}"
     )
+
+    def install(self) -> None:
+        script("tool", "rabbitmq-server")
 
     def launch(self) -> list[int]:
         programs = Path(script("tool", "rabbitmq-server"))

@@ -109,9 +109,10 @@ def idle_polling() -> Iterator[None]:
         yield
 
 
-def resident_mib(pids: Iterable[int]) -> float:
-    pages = sum(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in pids)
-    return pages * os.sysconf("SC_PAGE_SIZE") / 2**20
+def proportional_mib(pids: Iterable[int]) -> float:
+    """Returns the total proportional set size, which counts the shared program once."""
+    totals = (Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in pids)
+    return sum(int(it.partition("\nPss:")[2].split()[0]) for it in totals) / 1024
 
 
 def disk_bytes(folder: Path) -> int:

@@ -45,22 +45,22 @@ def table(headings: list[str], rows: Iterable[list[str]]) -> str:
     return "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
 
 
-def comparisons(row: Row, samples: Samples) -> Iterator[list[str]]:
+def comparisons(row: Row, figure: str, samples: Samples) -> Iterator[list[str]]:
     def figures(name: str, system: str) -> dict[int, float]:
         rounds = samples.get((name, system), {})
-        return {n: sample.figures[row.figure] for n, sample in rounds.items()}
+        return {n: sample.figures[figure] for n, sample in rounds.items()}
 
     if not (ours := figures(row.name, "kontiki")):
         return
-    peers = [*row.peers.items(), ("other", None)]
+    peers = [*row.peers.items(), ("other", 1)]
     others = [(TITLES[it], figures(row.name, it), target) for it, target in peers]
     if row.baseline:
         name, limit = row.baseline
         others.insert(0, ("the previous workload", figures(name, "kontiki"), limit))
-    first = [row.title, spread(ours.values())]
+    first = [row.title.format(figure), spread(ours.values())]
     for title, theirs, target in others:
         if ratios := [ours[n] / theirs[n] for n in ours if n in theirs]:
-            result = verdict(median(ratios), target, row.figure == "rate")
+            result = verdict(median(ratios), target, figure == "rate")
             yield [*first, title, spread(theirs.values()), spread(ratios), result]
             first = ["", ""]
     if first[0]:
@@ -89,18 +89,22 @@ def costs(row: Row, samples: Samples) -> Iterator[list[str]]:
     title = row.title.rpartition(":")[0]
     for system in TITLES:
         if rounds := samples.get((row.name, system), {}).values():
+            cores = f"{median(it.cores for it in rounds):.1f}"
+            if delay_cores := median(it.figures.get("delay_cores", 0) for it in rounds):
+                cores += f", and {delay_cores:.2f} for the delays"
             yield [
                 title,
                 TITLES[system],
                 spread(it.broker_cpu for it in rounds),
                 spread(it.client_cpu for it in rounds),
-                f"{median(it.cores for it in rounds):.1f}",
+                cores,
             ]
             title = ""
 
 
 def report(rows: list[Row], samples: Samples, events: Events) -> str:
-    results = [cells for row in rows for cells in comparisons(row, samples)]
+    lines = [(row, figure) for row in rows for figure in row.figures]
+    results = [cells for row, figure in lines for cells in comparisons(row, figure, samples)]
     results += event_comparisons(events)
     cpu = [cells for row in rows for cells in costs(row, samples)]
     compared = ["workload", "Kontiki", "compared with", "its result", "ratio", "target"]

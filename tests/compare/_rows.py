@@ -1,7 +1,7 @@
 """The workloads, the systems that run each, and Kontiki's targets."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 SAMPLE_MS = 2000
 KAFKAS = {"kafka": None, "kafka-fsync": None}
@@ -19,8 +19,8 @@ class Row:
     load: Mapping[str, int]
     # The systems to compare with, each with the target for Kontiki's figure divided by its own.
     peers: Mapping[str, float | None]
-    # The key in `Sample.figures`. For all but the rate, lower is better.
-    figure: str = "rate"
+    # Keys of `Sample.figures`, which replace {} in the title. Except for the rate, lower is better.
+    figures: tuple[str, ...] = ("rate",)
     # Another row of Kontiki to compare with, and the target.
     baseline: tuple[str, float] | None = None
 
@@ -43,12 +43,12 @@ TOPIC_LOAD = {"rate": 5000, "ms": 3000}
 ROWS = [
     Row(
         "memory",
-        "memory of three new nodes at 1,000/s: MiB",
+        "memory of three new nodes at 1,000/s: PSS, MiB",
         "amqp",
         "latency",
         LIGHT_LOAD | {"ms": 5000},
         {"nats": 1.3, "nats-sync": 1.3},
-        "mib",
+        ("mib",),
     ),
     Row(
         "publish-1",
@@ -59,15 +59,33 @@ ROWS = [
         {"nats-sync": 1.3, "rabbitmq": 2},
     ),
     Row(
+        "publish-1024",
+        "publish to a queue, 1,024 in flight: messages/s",
+        "amqp",
+        "produce",
+        {"window": 1024, "ms": SAMPLE_MS},
+        DURABLE_QUEUES,
+    ),
+    Row(
+        "confirm",
+        "queue at 500/s, publish to confirm: {} ms",
+        "amqp",
+        "confirm",
+        {"rate": 500, "ms": SAMPLE_MS},
+        DURABLE_QUEUES,
+        ("p50",),
+    ),
+    Row(
         "latency",
-        "queue at 1,000/s, publish to delivery: p50 ms",
+        "queue at 1,000/s, publish to delivery: {} ms",
         "amqp",
         "latency",
         LIGHT_LOAD,
         DURABLE_QUEUES | {"rabbitmq": 0.6},
-        "p50",
+        ("p50",),
     ),
     drain("drain-1", "400, prefetch 1", {"rabbitmq": 1.3}, count=400, window=1, repeat=3),
+    drain("drain-10", "4,000, prefetch 10", DURABLE_QUEUES, count=4_000, window=10),
     drain(
         "drain-250",
         "50,000, prefetch 250",
@@ -101,12 +119,12 @@ ROWS = [
     ),
     Row(
         "topic-latency",
-        "topic at 5,000/s, produce to consume: p99 ms",
+        "topic at 5,000/s, produce to consume: {} ms",
         "kafka",
         "latency",
         TOPIC_LOAD,
         {},
-        "p99",
+        ("p99",),
     ),
     Row(
         "after-bulk",
@@ -115,14 +133,14 @@ ROWS = [
         "latency",
         TOPIC_LOAD | {"count": 400_000_000 // 1024},
         {},
-        "p99",
+        ("p99",),
         baseline=("topic-latency", 3),
     ),
     produce("produce-1", "1 in flight", 1),
     produce("produce-64", "64 in flight", 64, 1.5),
     produce("produce-8192", "8,192 in flight", 8192, 1.4),
-    produce("produce-100b", "100 bytes, 8,192 in flight", 8192, size=100),
-    produce("produce-50kb", "50 kB, 256 in flight", 256, size=50_000),
+    produce("produce-100b", "100 bytes, 8,192 in flight", 8192, 0.9, size=100),
+    produce("produce-50kb", "50 kB, 256 in flight", 256, 1, size=50_000),
     Row(
         "producer-performance",
         "ProducerPerformance with its defaults: records/s",
@@ -131,6 +149,33 @@ ROWS = [
         {"count": 100_000, "bytes": 1024},
         KAFKAS | {"kafka": 2},
     ),
+]
+
+
+def delayed(name: str, peers: Mapping[str, float | None]) -> Row:
+    """Returns a row with other peers and targets. A latency has both of its percentiles."""
+    row = next(it for it in ROWS if it.name == name)
+    if row.protocol == "kafka":
+        # The Java client's limit. Kafka serves a connection's requests one at a time, so without
+        # a limit, librdkafka would queue small batches for seconds instead of filling them.
+        row = replace(row, load={**row.load, "requests": 5})
+    return replace(row, peers=peers, figures=("p50", "p99") if "{}" in row.title else row.figures)
+
+
+QUEUE_LATENCY_TARGETS = {"rabbitmq": 1, "nats-sync": 1}
+QUEUE_RATE_TARGETS = {"rabbitmq": 2, "nats-sync": 1}
+# The rows with slow round trips and syncs.
+DELAYED_ROWS = [
+    delayed("publish-1", DURABLE_QUEUES),
+    delayed("publish-1024", QUEUE_RATE_TARGETS),
+    delayed("confirm", QUEUE_LATENCY_TARGETS),
+    delayed("latency", QUEUE_LATENCY_TARGETS),
+    drain("drain-1", "400, prefetch 1", QUEUE_RATE_TARGETS, count=400, window=1),
+    delayed("drain-10", QUEUE_RATE_TARGETS),
+    drain("drain-250", "20,000, prefetch 250", QUEUE_RATE_TARGETS, count=20_000, window=250),
+    delayed("topic-latency", KAFKAS | {"kafka-fsync": 1}),
+    delayed("produce-64", KAFKAS | {"kafka-fsync": 2}),
+    delayed("produce-8192", KAFKAS | {"kafka-fsync": 2}),
 ]
 # `kontiki bench events` has its own cluster and rounds.
 EVENTS = "events"

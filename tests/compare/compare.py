@@ -13,12 +13,17 @@ from statistics import mean
 
 from _clients import JavaTools, Sample, event_rows, run_library
 from _clusters import PORTS, Cluster, Kafka, Kontiki, Nats, RabbitMq
-from _processes import disk_bytes, idle_polling, nats_server, progress, steal_seconds
-from _report import number, report
-from _rows import EVENTS, ROWS, Row
+from _delays import ROUND_TRIP_MS, SYNC_MS, Delays, shortest_round_trip_ms, synchronous_files
+from _processes import disk_bytes, idle_polling, progress, steal_seconds
+from _report import TITLES, number, report
+from _rows import DELAYED_ROWS, EVENTS, ROWS, Row
 from harness import Failure
 
 PEERS = ["kafka", "kafka-fsync", "rabbitmq", "nats-sync", "nats"]
+# The systems that confirm a write without syncing it.
+UNSYNCED = {"kafka", "nats"}
+# The number of single writes that show whether the delays take effect.
+PROBE_WRITES = 30
 # A cluster that is not kept is replaced above this size, because it frees space late.
 CLUSTER_BYTES_MAX = 3_000_000_000
 # A rate is steady once its mean over this many runs has stopped growing by this factor.
@@ -38,6 +43,8 @@ def parse_arguments() -> argparse.Namespace:
     add("rows", nargs="*", metavar="ROW", help=f"default: all of {', '.join(names)}")
     add("--peers", default=",".join(PEERS), help="none, or some of %(default)s")
     add("--other", type=Path, metavar="BINARY", help="also run this Kontiki binary")
+    delays = f"round trips of {ROUND_TRIP_MS} ms between nodes, and syncs of {SYNC_MS} ms"
+    add("--delays", action="store_true", help=f"{delays}; has fewer rows, and needs root")
     add("--rounds", type=int, default=3, help="default: %(default)s")
     add("--scale", type=float, default=1, help="factor for durations and counts")
     add(
@@ -52,6 +59,8 @@ def parse_arguments() -> argparse.Namespace:
     add("--dir", type=Path, default=".", help="a directory on the disk to measure")
     add("--base-port", type=int, default=17000, help=f"first of {6 * PORTS} ports")
     options = parser.parse_args()
+    if options.delays:
+        names = [row.name for row in DELAYED_ROWS]
     options.peers = [] if options.peers == "none" else options.peers.split(",")
     for given, known in (options.rows, names), (options.peers, PEERS):
         if unknown := [name for name in given if name not in known]:
@@ -73,7 +82,11 @@ class Comparison:
     def __init__(self, options: argparse.Namespace, folder: Path) -> None:
         self.options = options
         self.folder = folder
-        self.rows = [row for row in ROWS if row.name in options.rows]
+        rows = DELAYED_ROWS if options.delays else ROWS
+        self.rows = [row for row in rows if row.name in options.rows]
+        self.delays: Delays | None = None
+        # The evidence that the delays have taken effect, by system.
+        self.probes: dict[str, str] = {}
         self.tools = JavaTools()
         self.samples: dict[tuple[str, str], dict[int, Sample]] = {}
         self.events: dict[str, list[dict[str, dict[str, float]]]] = {}
@@ -108,7 +121,7 @@ class Comparison:
         if row.workload in JavaTools.ARTIFACTS:
             return self.tools.run(row.workload, cluster, load)
         protocol = "nats" if isinstance(cluster, Nats) else row.protocol
-        return run_library(cluster, protocol, row.workload, load)
+        return run_library(cluster, protocol, row.workload, load, self.delays)
 
     def warm_up(self, title: str, tasks: list[tuple[Row, str]], limit_s: float) -> None:
         """Repeats the workloads until none of them is still getting faster."""
@@ -146,6 +159,26 @@ class Comparison:
                 self.warm_up(row.workload, [(row, system)], self.options.warm_up / 5)
                 self.warm.add(row.workload)
 
+    def verify_delays(self, delays: Delays, protocol: str, system: str) -> None:
+        """Fails unless every write waits for a round trip and, if it is synced, for a sync."""
+        cluster = self.clusters[system]
+        protocol = "nats" if isinstance(cluster, Nats) else protocol
+        load = {"count": PROBE_WRITES, "fsync": int(system == "kafka-fsync")}
+        files = synchronous_files(cluster.node_pids)
+        figures = run_library(cluster, protocol, "probe", load, delays).figures
+        if files := files & synchronous_files(cluster.node_pids):
+            raise Failure(f"cannot delay writes to files that stay open with O_DSYNC: {files}")
+        round_trip_ms = shortest_round_trip_ms(cluster.node_pids)
+        self.probes[system] = found = (
+            f"{TITLES[system]}: shortest round trip {round_trip_ms:.2f} ms; a single write took "
+            f"{figures['p50']:.1f} ms, and {figures['syncs']:.1f} delayed syncs on all nodes."
+        )
+        progress(f"  {found}")
+        syncs_min, sync_ms = (0, 0) if system in UNSYNCED else (2, SYNC_MS)
+        is_delayed = round_trip_ms >= ROUND_TRIP_MS and figures["syncs"] >= syncs_min
+        if not is_delayed or figures["p50"] < ROUND_TRIP_MS + sync_ms:
+            raise Failure(f"a delay has no effect on {found}")
+
     def take_turn(self, cluster: Cluster, round_number: int) -> None:
         tasks = list(self.tasks(cluster))
         was_paused = bool(cluster.children)
@@ -156,6 +189,9 @@ class Comparison:
             self.sample(*tasks[0], WARM_UP_SCALE)
         if isinstance(cluster, Kafka):
             self.warm_jvms(cluster, tasks)
+        if self.delays:
+            for system, protocol in {system: row.protocol for row, system in tasks}.items():
+                self.verify_delays(self.delays, protocol, system)
         for row, system in tasks:
             if not cluster.is_kept and disk_bytes(cluster.folder) > CLUSTER_BYTES_MAX:
                 cluster.stop()
@@ -166,14 +202,16 @@ class Comparison:
             sample = self.sample(row, system)
             self.samples.setdefault((row.name, system), {})[round_number] = sample
             self.disk_bytes_max = max(self.disk_bytes_max, disk_bytes(self.folder))
-            figure, seconds = sample.figures[row.figure], time.monotonic() - started
-            progress(f"  {row.name}, {system}: {number(figure)} ({seconds:.1f} s)")
+            figures = "; ".join(number(sample.figures[it]) for it in row.figures)
+            progress(f"  {row.name}, {system}: {figures} ({time.monotonic() - started:.1f} s)")
         cluster.pause()
 
     def run(self) -> None:
         clusters = [c for c in dict.fromkeys(self.clusters.values()) if any(self.tasks(c))]
-        if any(isinstance(cluster, Nats) for cluster in clusters):
-            nats_server()
+        for cluster in clusters:
+            cluster.install()
+        if self.options.delays:
+            self.delays = Delays(port for it in clusters for port in it.peer_ports())
         with ExitStack() as stack:
             if self.options.idle_poll:
                 stack.enter_context(idle_polling())
@@ -226,7 +264,7 @@ def main() -> int:
     minutes = (time.monotonic() - started) / 60
     print(f"Rounds: {options.rounds}. Cores: {os.cpu_count()}. Minutes: {minutes:.1f}.")
     print(f"CPU steal time: {(steal_seconds() - stolen) / 60 / minutes:.0%}.")
-    print(*comparison.notes, *comparison.failures, sep="\n")
+    print(*comparison.probes.values(), *comparison.notes, *comparison.failures, sep="\n")
     progress(f"most disk space after a sample: {comparison.disk_bytes_max / 1e9:.1f} GB")
     return bool(comparison.failures)
 

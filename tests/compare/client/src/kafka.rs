@@ -33,8 +33,9 @@ pub async fn run(addresses: &str, topic: &str, workload: &str, load: &Load) -> R
         "create" => return Ok(()),
         "delete" => load.count,
         "produce" => produce(config, topic, load)?,
+        "probe" => probe(config, topic, load)?,
         "latency" => latency(config, topic, load)?,
-        _ => bail!("unknown workload {workload}: use produce, latency, create or delete"),
+        _ => bail!("unknown workload {workload}: use produce, probe, latency, create or delete"),
     };
     let (_, stored) = admin.inner().fetch_watermarks(topic, 0, TIMEOUT)?;
     ensure!(stored == confirmed as i64, "{confirmed} records were confirmed, but {stored} stored");
@@ -75,6 +76,20 @@ fn produce(mut config: ClientConfig, topic: &str, load: &Load) -> Result<usize> 
     let interval = Interval::start()?;
     let count = producer.send_while(load.window, load.phase(load.duration))?;
     interval.end(count, Vec::new())?;
+    Ok(producer.sent)
+}
+
+/// Measures the latency of single writes.
+fn probe(mut config: ClientConfig, topic: &str, load: &Load) -> Result<usize> {
+    config.set("linger.ms", "0");
+    let mut producer = Producer::new(config, topic, load)?;
+    let (interval, mut latencies) = (Interval::start()?, Vec::new());
+    for _ in 0..load.count {
+        let started = Instant::now();
+        producer.send_while(1, |sent| sent < 1)?;
+        latencies.push(started.elapsed());
+    }
+    interval.end(load.count, latencies)?;
     Ok(producer.sent)
 }
 
@@ -146,6 +161,9 @@ struct Producer<'a> {
 impl<'a> Producer<'a> {
     fn new(mut config: ClientConfig, topic: &'a str, load: &Load) -> Result<Self> {
         config.set("acks", "all").set("message.timeout.ms", TIMEOUT.as_millis().to_string());
+        if let Some(requests) = load.requests {
+            config.set("max.in.flight", requests.to_string());
+        }
         let client: BaseProducer<_> = config.create_with_context(Confirms::default())?;
         // Without metadata, the first record can wait for librdkafka's scan, once per second.
         client.client().fetch_metadata(Some(topic), TIMEOUT)?;

@@ -25,10 +25,12 @@ pub struct Load {
     pub duration: Duration,
     /// Messages per second.
     pub rate: usize,
-    /// Number of messages in the backlog, in the bulk writes, or that another tool has sent.
+    /// Number of messages in the backlog, bulk writes or probe, or that another tool has sent.
     pub count: usize,
     /// Number of backlogs.
     pub repeat: usize,
+    /// The most unanswered Kafka requests; by default, librdkafka's million.
+    pub requests: Option<usize>,
     /// Whether Kafka syncs each write.
     pub fsync: bool,
 }
@@ -46,6 +48,7 @@ impl Load {
                 "rate" => load.rate = value,
                 "count" => load.count = value,
                 "repeat" => load.repeat = value,
+                "requests" => load.requests = Some(value),
                 "fsync" => load.fsync = value != 0,
                 _ => bail!("unknown parameter {key}"),
             }

@@ -4,8 +4,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -44,6 +44,28 @@ pub async fn run<Q: Queue>(queue: Q, workload: &str, load: &Load) -> Result<()> 
             interval.end(count, Vec::new())?;
             expect_depth(&queue, first + count).await?;
         }
+        "probe" => {
+            let (interval, mut latencies) = (Interval::start()?, Vec::new());
+            for _ in 0..load.count {
+                let started = Instant::now();
+                send_while(&queue, &bodies, 1, |sent| sent < 1).await?;
+                latencies.push(started.elapsed());
+            }
+            interval.end(load.count, latencies)?;
+            expect_depth(&queue, load.count).await?;
+        }
+        "confirm" => {
+            let send = |duration| {
+                let sending = send_paced(&queue, &bodies, Schedule::start(load.rate, duration));
+                timeout(duration + TIMEOUT, sending)
+            };
+            let first = send(WARM_UP).await??.len();
+            let interval = Interval::start()?;
+            let latencies = send(load.duration).await??;
+            let count = latencies.len();
+            interval.end(count, latencies)?;
+            expect_depth(&queue, first + count).await?;
+        }
         "drain" => {
             for _ in 0..load.repeat {
                 drain(&queue, &bodies, load).await?;
@@ -61,7 +83,10 @@ pub async fn run<Q: Queue>(queue: Q, workload: &str, load: &Load) -> Result<()> 
         // These two enclose the run of another tool.
         "create" => return Ok(()),
         "delete" => expect_depth(&queue, 0).await?,
-        _ => bail!("unknown workload {workload}: use produce, drain, latency, create or delete"),
+        _ => bail!(
+            "unknown workload {workload}: use produce, probe, confirm, drain, latency, create \
+             or delete"
+        ),
     }
     queue.delete().await
 }
@@ -102,7 +127,30 @@ async fn drain<Q: Queue>(queue: &Q, bodies: &Bodies, load: &Load) -> Result<()> 
     expect_depth(queue, 0).await
 }
 
-/// Publishes at a constant rate, regardless of confirms. Returns the latency of each delivery.
+/// Publishes at a constant rate, regardless of confirms. Returns the latency of each confirm.
+async fn send_paced(
+    queue: &impl Queue,
+    bodies: &Bodies,
+    schedule: Schedule,
+) -> Result<Vec<Duration>> {
+    let (sender, mut due) = mpsc::channel(schedule.count.max(1));
+    thread::spawn(move || {
+        (0..schedule.count).try_for_each(|number| {
+            schedule.wait_for(number);
+            sender.blocking_send(number)
+        })
+    });
+    futures_util::stream::poll_fn(|context| due.poll_recv(context))
+        .map(async |number| {
+            queue.publish(bodies.get(number)).await?;
+            Ok(schedule.due(number).elapsed())
+        })
+        .buffer_unordered(usize::MAX)
+        .try_collect()
+        .await
+}
+
+/// Publishes at a constant rate, and returns the latency of each delivery.
 async fn paced<Q: Queue>(
     queue: &Q,
     consumer: &mut Q::Consumer,
@@ -111,17 +159,7 @@ async fn paced<Q: Queue>(
     duration: Duration,
 ) -> Result<Vec<Duration>> {
     let schedule = Schedule::start(load.rate, duration);
-    let (sender, mut due) = mpsc::channel(schedule.count.max(1));
-    thread::spawn(move || {
-        (0..schedule.count).try_for_each(|number| {
-            schedule.wait_for(number);
-            sender.blocking_send(number)
-        })
-    });
-    let sending = futures_util::stream::poll_fn(|context| due.poll_recv(context))
-        .map(|number| queue.publish(bodies.get(number)))
-        .buffer_unordered(usize::MAX)
-        .fold(Ok(()), async |all: Result<()>, confirm| all.and(confirm));
+    let sending = send_paced(queue, bodies, schedule);
     let receiving = async {
         let mut tally = Tally::new(schedule.count, load.bytes);
         let mut latencies = Vec::with_capacity(schedule.count);
