@@ -37,8 +37,21 @@ pub(crate) fn write(out: &mut impl bytes::BufMut, value: i64) {
     out.put_u8(rest as u8);
 }
 
-/// Decodes a value of at most `bits` bits (32 or 64). Returns the value and its encoded size.
+/// Decodes a value of one or two bytes, as nearly all in a record are. Returns it and the rest.
 #[inline]
+pub(crate) fn read_short(bytes: &[u8]) -> Option<(i32, &[u8])> {
+    let (value, rest) = match *bytes {
+        [low @ 0..=VALUE_MASK, ref rest @ ..] => (u64::from(low), rest),
+        [low, high @ 0..=VALUE_MASK, ref rest @ ..] => {
+            (u64::from(low & VALUE_MASK) | (u64::from(high) << 7), rest)
+        }
+        _ => return None,
+    };
+    Some((unzigzag(value) as i32, rest))
+}
+
+/// Decodes a value of at most `bits` bits (32 or 64). Returns the value and its encoded size.
+#[inline(never)]
 pub(crate) fn read(field: &'static str, bytes: &[u8], bits: u32) -> Result<(i64, usize), Error> {
     let mut value = 0_u64;
     let mut shift = 0_u32;
@@ -72,6 +85,14 @@ pub(crate) fn read(field: &'static str, bytes: &[u8], bits: u32) -> Result<(i64,
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn both_decoders_agree_on_all_short_values() {
+        for bytes in (0..=u16::MAX).map(u16::to_le_bytes) {
+            let general = read("x", &bytes, 32).ok().map(|(value, used)| (value, &bytes[used..]));
+            assert_eq!(read_short(&bytes).map(|(value, rest)| (i64::from(value), rest)), general);
+        }
+    }
 
     #[test]
     fn known_values() {

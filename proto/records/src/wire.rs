@@ -63,7 +63,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a zigzag varint of at most 32 bits.
+    #[inline]
     pub(crate) fn varint(&mut self, field: &'static str) -> Result<i32, Error> {
+        if let Some((value, rest)) = varint::read_short(self.rest) {
+            self.rest = rest;
+            return Ok(value);
+        }
         let (value, used) = varint::read(field, self.rest, 32)?;
         self.rest = self.rest.get(used..).unwrap_or_default();
         i32::try_from(value).map_err(|_| Error::Invalid {
@@ -74,13 +79,19 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a zigzag varint of at most 64 bits.
+    #[inline]
     pub(crate) fn varlong(&mut self, field: &'static str) -> Result<i64, Error> {
+        if let Some((value, rest)) = varint::read_short(self.rest) {
+            self.rest = rest;
+            return Ok(value.into());
+        }
         let (value, used) = varint::read(field, self.rest, 64)?;
         self.rest = self.rest.get(used..).unwrap_or_default();
         Ok(value)
     }
 
     /// Reads a length-prefixed byte string; a length of -1 means null.
+    #[inline]
     pub(crate) fn nullable(&mut self, field: &'static str) -> Result<Option<&'a [u8]>, Error> {
         let length = self.varint(field)?;
         match usize::try_from(length) {
