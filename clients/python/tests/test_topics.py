@@ -91,6 +91,31 @@ def test_a_batch_whose_response_was_lost_is_stored_once(client, name, lose_respo
     assert numbers(stored(client, name)) == [0, 1]
 
 
+@pytest.mark.parametrize("fault", ["none", "lost response", "timeout"])
+def test_a_request_has_five_batches_of_a_partition(client, name, lose_response, monkeypatch, fault):
+    client.create_topic(name)
+    producer, counts = client.producer(batch_bytes=1), []
+    producer.send(name, "0").result()
+    if fault != "none":
+        lose_response("Log/Produce")
+    if fault == "timeout":
+        expired = property(lambda _: 0, lambda *_: None)
+        monkeypatch.setattr(_Batch, "deadline", expired, raising=False)
+    attempt = client.connection.attempt
+
+    def count(method, request, *rest):
+        if method == "Log/Produce":
+            counts.append(len(request.partitions))
+        return attempt(method, request, *rest)
+
+    monkeypatch.setattr(client.connection, "attempt", count)
+    with producer._changed:
+        futures = [producer.send(name, str(n)) for n in range(1, 8)]
+    assert [bool(future.exception()) for future in futures] == [fault == "timeout"] * 5 + [0, 0]
+    assert counts == ([5, 1, 1, 1, 1, 1, 2] if fault == "lost response" else [5, 2])
+    assert numbers(stored(client, name)) == list(range(8))
+
+
 def test_a_record_after_an_unknown_outcome_is_not_taken_for_a_retry(
     client, name, lose_response, monkeypatch
 ):

@@ -1,7 +1,8 @@
 """The batching, sequence numbers and retries of both producers.
 
-One sender puts the oldest batch of each partition in one request. Records that arrive meanwhile
-form the next batches. A partition never has two batches in flight, so a retry cannot reorder them.
+One sender puts the oldest batches of each partition in one request. Records that arrive meanwhile
+form the next batches. The sequence numbers make a partition refuse the batches after a failed one,
+and those are then repeated one at a time.
 """
 
 import asyncio
@@ -12,6 +13,7 @@ import time
 from abc import ABC, abstractmethod
 from collections import deque
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Generic, Literal, Protocol, TypeVar
 
 from kontiki import _codes
@@ -34,7 +36,9 @@ from kontiki.v1 import log_pb2 as pb
 
 Compression = Literal["none", "gzip", "snappy", "lz4", "zstd"]
 
-_PARTITIONS_PER_REQUEST = 1024
+_BATCHES_PER_REQUEST = 1024
+# A partition detects duplicates among this many of a producer's batches.
+_BATCHES_PER_PARTITION = 5
 _REQUEST_BYTES = 4 << 20
 # Counted for each record in addition to its size, so that empty records fill the buffer too.
 _RECORD_OVERHEAD = 128
@@ -57,6 +61,8 @@ class _Batch(Generic[F]):
     is_sealed: bool = False
     may_be_stored: bool = False
     is_alone: bool = False
+    # Whether a later batch of the partition was sent in the same request.
+    has_successor: bool = False
 
 
 @dataclass(eq=False)
@@ -70,6 +76,18 @@ class _Partition(Generic[F]):
     finished: int = 0
     failures: int = 0
     retry_at: float = 0.0
+
+
+# The batches of one request.
+_Ready = dict[_Partition[F], list[_Batch[F]]]
+
+
+def _is_node_fault(error: KontikiError) -> bool:
+    return isinstance(error, InternalError) and error.code in _NODE_FAULT_CODES
+
+
+def _may_be_stored(result: pb.ProduceResult | KontikiError) -> bool:
+    return not isinstance(result, KontikiError) or result.outcome_unknown or _is_node_fault(result)
 
 
 class BaseProducer(ABC, Generic[F]):
@@ -192,20 +210,34 @@ class BaseProducer(ABC, Generic[F]):
                 error = (
                     cause if isinstance(cause, KontikiError) else UnknownOutcomeError(repr(cause))
                 )
-                if len(ready) > 1 and not error.is_retryable:
+                batches = [batch for own in ready.values() for batch in own]
+                if len(batches) > 1 and not error.is_retryable:
                     # One batch may be the cause, and must not fail the others.
-                    for partition in ready:
-                        partition.batches[0].is_alone = True
-                        partition.batches[0].may_be_stored |= error.outcome_unknown
+                    for batch in batches:
+                        batch.is_alone = True
+                        batch.may_be_stored |= _may_be_stored(error)
                     continue
-                results = [copy.copy(error) for _ in ready]
-            for partition, result in zip(ready, results, strict=True):
-                if isinstance(result, KontikiError):
-                    self._handle_failure(partition, result)
-                else:
-                    self._finish(partition, result.base_offset)
+                results = [copy.copy(error) for _ in batches]
+            rest = iter(results)
+            for partition, own in ready.items():
+                self._handle_results(partition, own, list(islice(rest, len(own))))
 
-    async def _take(self) -> list[_Partition[F]]:
+    def _handle_results(
+        self,
+        partition: _Partition[F],
+        batches: list[_Batch[F]],
+        results: list[pb.ProduceResult | KontikiError],
+    ) -> None:
+        for index, batch in enumerate(batches):
+            # A batch must keep its sequence numbers while a later one may still arrive.
+            batch.may_be_stored |= any(map(_may_be_stored, results[index:]))
+        for result in results:
+            if isinstance(result, KontikiError):
+                self._handle_failure(partition, result)
+                break
+            self._finish(partition, result.base_offset)
+
+    async def _take(self) -> _Ready[F]:
         """Waits for partitions whose oldest batch is due. Returns none once all work is done."""
         with self._changed:
             while True:
@@ -213,44 +245,55 @@ class BaseProducer(ABC, Generic[F]):
                 if due := [p for p in self._waiting if p.retry_at <= now]:
                     break
                 if self._is_closed and not self._waiting:
-                    return []
+                    return {}
                 delay = min((p.retry_at - now for p in self._waiting), default=None)
                 await self._changed.until(self._has_work, delay)
-            ready: list[_Partition[F]] = []
-            size = 0
-            for partition in due[:_PARTITIONS_PER_REQUEST]:
-                batch = partition.batches[0]
-                size += batch.size
-                if ready and (batch.is_alone or size > _REQUEST_BYTES):
-                    break
+            self._keyless = random.getrandbits(31)
+            return self._seal(due)
+
+    def _seal(self, due: list[_Partition[F]]) -> _Ready[F]:
+        ready: _Ready[F] = {}
+        size = count = 0
+        for partition in due:
+            limit = 1 if partition.batches[0].is_sealed else _BATCHES_PER_PARTITION
+            for batch in islice(partition.batches, limit):
+                size, count = size + batch.size, count + 1
+                is_full = size > _REQUEST_BYTES or count > _BATCHES_PER_REQUEST
+                if ready and (batch.is_alone or is_full):
+                    return ready
                 batch.is_sealed = True
-                ready.append(partition)
+                ready.setdefault(partition, []).append(batch)
                 self._waiting[partition] = self._waiting.pop(partition)
                 if batch.is_alone:
-                    break
-            self._keyless = random.getrandbits(31)
-            return ready
+                    return ready
+        return ready
 
     def _has_work(self) -> bool:
         now = time.monotonic()
         return any(p.retry_at <= now for p in self._waiting) if self._waiting else self._is_closed
 
-    async def _produce(self, ready: list[_Partition[F]]) -> list[pb.ProduceResult | KontikiError]:
+    async def _produce(self, ready: _Ready[F]) -> list[pb.ProduceResult | KontikiError]:
         request = pb.ProduceRequest()
-        for partition in ready:
+        for partition, batches in ready.items():
             identity = partition.identity = partition.identity or await self._current_identity()
-            records = request.partitions.add(
-                topic=partition.topic, partition=partition.number
-            ).records
-            records.records.extend(record for record, _, _ in partition.batches[0].entries)
-            records.compression = self._compression
-            records.producer.producer_id = identity.producer_id
-            records.producer.producer_epoch = identity.producer_epoch
-            records.producer.base_sequence = partition.sequence
+            sequence = partition.sequence
+            for batch in batches:
+                batch.has_successor |= batch is not batches[-1]
+                records = request.partitions.add(
+                    topic=partition.topic, partition=partition.number
+                ).records
+                records.records.extend(record for record, _, _ in batch.entries)
+                records.compression = self._compression
+                records.producer.producer_id = identity.producer_id
+                records.producer.producer_epoch = identity.producer_epoch
+                records.producer.base_sequence = sequence
+                sequence = (sequence + len(batch.entries)) % 2**31
         timeout = min(self._connection.attempt_timeout, self._connection.timeout)
         response = await self._connection.attempt_async(
             "Log/Produce", request, pb.ProduceResponse, timeout
         )
+        if len(response.results) != len(request.partitions):
+            raise UnknownOutcomeError("the response has the wrong number of results")
         results = [from_proto(r.error) if r.HasField("error") else r for r in response.results]
         for result in results:
             if isinstance(result, KontikiError) and result.is_retryable:
@@ -273,21 +316,28 @@ class BaseProducer(ABC, Generic[F]):
 
     def _handle_failure(self, partition: _Partition[F], error: KontikiError) -> None:
         batch = partition.batches[0]
-        is_node_fault = isinstance(error, InternalError) and error.code in _NODE_FAULT_CODES
-        batch.may_be_stored |= error.outcome_unknown or is_node_fault
         # The partition has forgotten this producer. Starting again is safe only for a new batch.
         is_forgotten = error.code in _SEQUENCE_GAP_CODES and not batch.may_be_stored
         if is_forgotten:
             self._drop_identity(partition)
         now = time.monotonic()
-        if (error.is_retryable or is_node_fault or is_forgotten) and now < batch.deadline:
+        if (error.is_retryable or _is_node_fault(error) or is_forgotten) and now < batch.deadline:
             partition.retry_at = now + backoff(partition.failures, error)
             partition.failures += 1
         elif batch.may_be_stored:
             # The batch may still arrive, so the next one cannot know its sequence number.
             self._drop_identity(partition)
-            self._finish(partition, after_unknown(error))
-        elif isinstance(error, InvalidError) and len(batch.entries) > 1:
+            while partition.batches and partition.batches[0].may_be_stored:
+                self._finish(partition, after_unknown(copy.copy(error)))
+        else:
+            self._handle_refusal(partition, error)
+
+    def _handle_refusal(self, partition: _Partition[F], error: KontikiError) -> None:
+        batch = partition.batches[0]
+        if batch.has_successor:
+            # The successor gets other sequence numbers, and a delayed copy must not fit after it.
+            self._drop_identity(partition)
+        if isinstance(error, InvalidError) and len(batch.entries) > 1:
             self._split(partition)
         else:
             if isinstance(error, NotFoundError):
