@@ -8,7 +8,7 @@ use kontiki_events::event::{Event, METADATA_PREFIX, NewEvent};
 use kontiki_events::request::{
     Append, AppendOutcome, Expected, LimitChanges, Page, Poll, Polled, Read, StreamRow, Writer,
 };
-use kontiki_events::{conflict_error, has_rules, limits_in, store_name};
+use kontiki_events::{Turn, conflict_error, has_rules, limits_in, store_name};
 use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
@@ -66,7 +66,20 @@ impl Session {
     pub async fn append_events(
         &self,
         store: &str,
+        appends: Vec<Append>,
+    ) -> Result<Vec<Result<AppendOutcome, Error>>, Error> {
+        self.append_events_in_turn(store, appends, &mut Turn::default()).await
+    }
+
+    /// Like [`append_events`](Self::append_events), for a client that pipelines its requests.
+    ///
+    /// # Errors
+    /// The store does not exist or is unavailable.
+    pub async fn append_events_in_turn(
+        &self,
+        store: &str,
         mut appends: Vec<Append>,
+        turn: &mut Turn,
     ) -> Result<Vec<Result<AppendOutcome, Error>>, Error> {
         let store = store_name(store);
         let call = self.caller.start(Verb::AppendEvents, store)?;
@@ -87,7 +100,7 @@ impl Session {
             |it: &Append| (it.events.len(), it.events.iter().map(traffic_bytes).sum::<u64>());
         let sizes: Vec<_> = appends.iter().map(size).collect();
         let span = spans::append(self.caller.protocol, store, &appends);
-        let mut results = self.services.events.append(store, appends).await;
+        let mut results = self.services.events.append(store, appends, turn).await;
         span.finish(first_failure(&results));
         let (mut count, mut bytes) = (0_usize, 0_u64);
         for (result, size) in results.iter().flatten().zip(sizes) {

@@ -5,10 +5,10 @@
 //! append that expects no particular revision is a retry if its first event is stored.
 
 use kontiki_broker::events::event::{METADATA_PREFIX, NewEvent};
-use kontiki_broker::events::permits_all;
 use kontiki_broker::events::request::{
     Append, AppendOutcome, Appended, Conflict, Expected, IdCheck, StreamRow, StreamStatus,
 };
+use kontiki_broker::events::{Turn, permits_all};
 use kontiki_broker::{Code, Error, Kind, Session};
 use serde_json::Value;
 use tonic::Status;
@@ -153,6 +153,10 @@ impl Builder {
         Ok(())
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(crate) fn finish(self) -> Append {
         self.append
     }
@@ -210,7 +214,7 @@ pub(crate) async fn one(
     {
         first = attempt(session, store, append.clone()).await;
     }
-    let appended = complete(session, store, append, first).await?;
+    let appended = complete(session, store, append, first, &mut Turn::default()).await?;
     // After the append, whose conditions and permissions decide. A retry repeats this step.
     for (stream, before) in truncations {
         Box::pin(stream.truncate(before)).await?;
@@ -239,23 +243,37 @@ pub(crate) async fn all(
     session: &Session,
     store: &str,
     appends: Vec<Append>,
+    mut turn: Turn,
 ) -> Vec<Result<Appended, Failure>> {
     if appends.is_empty() {
         return Vec::new();
     }
     let mut results = Vec::with_capacity(appends.len());
     if appends.iter().any(parked::is_written_by) {
+        if let Err(error) = turn.wait_for_earlier().await {
+            return appends.iter().map(|_| Err(error.clone().into())).collect();
+        }
         for append in appends {
             results.push(Box::pin(one(session, store, append)).await);
         }
         return results;
     }
-    let attempts = session.append_events(store, appends.clone()).await;
+    let attempts = session.append_events_in_turn(store, appends.clone(), &mut turn).await;
     let attempts = attempts.unwrap_or_else(|error| vec![Err(error); appends.len()]);
     for (append, first) in appends.into_iter().zip(attempts) {
-        results.push(complete(session, store, append, first).await);
+        let result = complete(session, store, append, first, &mut turn).await;
+        if matches!(&result, Err(Failure::Other(status)) if !is_refusal(status)) {
+            turn.fail();
+        }
+        results.push(result);
     }
     results
+}
+
+/// Whether a status concerns only its own append. After any other, the client retries.
+pub(crate) fn is_refusal(status: &Status) -> bool {
+    use tonic::Code::{FailedPrecondition, InvalidArgument, PermissionDenied, Unimplemented};
+    matches!(status.code(), FailedPrecondition | InvalidArgument | PermissionDenied | Unimplemented)
 }
 
 async fn attempt(session: &Session, store: &str, append: Append) -> Result<AppendOutcome, Error> {
@@ -269,6 +287,7 @@ async fn complete(
     store: &str,
     append: Append,
     first: Result<AppendOutcome, Error>,
+    turn: &mut Turn,
 ) -> Result<Appended, Failure> {
     let stored = match first {
         Ok(AppendOutcome::Appended(stored)) => {
@@ -289,6 +308,7 @@ async fn complete(
             None
         }
     };
+    turn.wait_for_earlier().await?;
     match attempt(session, store, Append { ids: IdCheck::None, ..append.clone() }).await? {
         AppendOutcome::Appended(appended) => Ok(appended),
         AppendOutcome::Conflict(failed) => {
@@ -378,7 +398,9 @@ mod tests {
                 .unwrap();
             builder.finish()
         };
-        let results = Box::pin(all(&session, "store", vec![append(INVALID), append(VALID)])).await;
+        let results =
+            Box::pin(all(&session, "store", vec![append(INVALID), append(VALID)], Turn::default()))
+                .await;
         let [Err(Failure::Other(refusal)), Ok(_)] = &results[..] else { panic!("{results:?}") };
         assert_eq!(refusal.code(), tonic::Code::InvalidArgument);
         assert!(refusal.message().contains("/price"), "{refusal}");

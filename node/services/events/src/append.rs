@@ -5,6 +5,7 @@
 //! * `decide`: checks ids and conditions; `tags`: tag conditions
 //! * `rules`: checks the access rules of streams, on the receiving node
 //! * `pending`: the appends that are decided but not applied yet
+//! * `turn`: the order of one caller's concurrent requests
 //! * `forward`: requests between nodes; `errors`: conflicts and interruptions
 
 mod appender;
@@ -14,6 +15,7 @@ mod forward;
 mod pending;
 mod rules;
 mod tags;
+mod turn;
 
 use std::sync::Arc;
 
@@ -26,6 +28,7 @@ pub(crate) use self::appender::Appenders;
 use self::appender::{Appends, Results};
 pub use self::errors::{conflict_error, tombstoned_error};
 use self::errors::{explain_unknown, is_interruption, is_unchecked};
+pub use self::turn::Turn;
 use crate::event::{NewEvent, is_schema_exempt};
 use crate::request::{Append, AppendOutcome, Expected, IdCheck};
 use crate::store::Store;
@@ -48,7 +51,12 @@ impl Events {
     /// # Errors
     /// The store does not exist, or the node has no memory left for writes.
     #[boxed]
-    pub async fn append(&self, store: &str, mut appends: Vec<Append>) -> Result<Results, Error> {
+    pub async fn append(
+        &self,
+        store: &str,
+        mut appends: Vec<Append>,
+        turn: &mut Turn,
+    ) -> Result<Results, Error> {
         let store = self.store(store).await?;
         let (mut bytes, mut refusals) = (0, Vec::with_capacity(appends.len()));
         let mut validation = Validation::new(&self.node);
@@ -60,8 +68,13 @@ impl Events {
         drop(validation);
         let mut checked = refusals.iter();
         appends.retain(|_| checked.next().is_some_and(Option::is_none));
-        let _share = self.node.reserve_write(bytes)?;
-        Ok(merge(refusals, self.submit(store.location, appends, None).await))
+        let mut share = self.node.reserve_write(bytes);
+        if share.is_err() && turn.has_predecessor() {
+            turn.wait_for_earlier().await?;
+            share = self.node.reserve_write(bytes);
+        }
+        let _share = share?;
+        Ok(merge(refusals, self.submit(store.location, appends, None, turn).await))
     }
 
     /// Validates the append of a unit of work.
@@ -111,7 +124,7 @@ impl Events {
         append: Append,
         unit: Option<TransactionId>,
     ) -> Result<AppendOutcome, Error> {
-        let result = self.submit(location, vec![append], unit).await.pop();
+        let result = self.submit(location, vec![append], unit, &mut Turn::default()).await.pop();
         result.unwrap_or_else(|| Err(Error::internal("an append has no result")))
     }
 
@@ -150,6 +163,7 @@ impl Events {
         mut location: PartitionLocation,
         mut appends: Vec<Append>,
         unit: Option<TransactionId>,
+        turn: &mut Turn,
     ) -> Results {
         if appends.is_empty() {
             return Vec::new();
@@ -159,12 +173,16 @@ impl Events {
                 append.rules_checked_to = Some(if append.writer.is_some() { 0 } else { u64::MAX });
             }
         }
+        let is_pipelined = turn.has_predecessor();
         let (deadline, list) = (self.node.default_deadline(), Arc::from(appends));
         let all = Appends { partition: location.partition, list, unit };
-        let mut results = self.send(location.shard, all.clone(), deadline).await;
+        let mut results = self.send(location.shard, all.clone(), turn, deadline).await;
+        let may_retry = turn.wait_for_earlier().await.is_ok();
+        // The retries of earlier requests have used up time, and have backed off already.
+        let deadline = if is_pipelined { self.node.default_deadline() } else { deadline };
         let mut needs_check = results.iter().any(is_unchecked);
         // Every append to a stream with rules needs one check, which is no reason to back off.
-        let mut is_due = needs_check;
+        let mut is_due = needs_check || is_pipelined;
         let mut has_moved = results.iter().any(is_moved);
         loop {
             let is_repeated = |index: &usize| should_retry(&all.list[*index], &results[*index]);
@@ -172,8 +190,15 @@ impl Events {
             // Only its coordinator can commit a unit, which must be planned again after a move.
             let is_final =
                 repeated.is_empty() || self.node.is_stopping() || (has_moved && unit.is_some());
-            if is_final || !(is_due || self.node.backoff().wait_before(deadline).await) {
+            if is_final
+                || !may_retry
+                || !(is_due || self.node.backoff().wait_before(deadline).await)
+            {
                 results.iter_mut().filter_map(|it| it.as_mut().err()).for_each(explain_unknown);
+                let is_transient = |error: &Error| error.is_retryable() || is_interruption(error);
+                if results.iter().any(|it| it.as_ref().is_err_and(is_transient)) {
+                    turn.fail();
+                }
                 return results;
             }
             if unit.is_none() {
@@ -184,7 +209,7 @@ impl Events {
             let again = if needs_check {
                 Box::pin(self.check_and_send(location, appends, deadline)).await
             } else {
-                self.send(location.shard, appends, deadline).await
+                self.send(location.shard, appends, &mut Turn::default(), deadline).await
             };
             (needs_check, is_due) = (needs_check || again.iter().any(is_unchecked), false);
             has_moved = again.iter().any(is_moved);

@@ -38,7 +38,7 @@ use kontiki_topics::Topics;
 use prometheus_client::registry::Registry;
 
 use self::append::Appenders;
-pub use self::append::{UnitAppend, conflict_error, tombstoned_error};
+pub use self::append::{Turn, UnitAppend, conflict_error, tombstoned_error};
 pub use self::metadata::{SOFT_DELETED, has_rules, limits_in, permits_all};
 use self::metrics::Metrics;
 pub use self::store::{DEFAULT_STORE, store_name};

@@ -204,7 +204,7 @@ fn event(stream: &str, event_type: &str, data: &'static str) -> NewEvent {
 
 async fn write(session: &Session, events: Vec<NewEvent>) -> Result<(), Code> {
     let append = Append { events, allows_reserved: true, ..Append::default() };
-    match Box::pin(append::all(session, STORE, vec![append])).await.remove(0) {
+    match Box::pin(append::all(session, STORE, vec![append], Default::default())).await.remove(0) {
         Ok(_) => Ok(()),
         Err(Failure::Other(error)) => Err(error.code()),
         Err(failure) => panic!("{failure:?}"),

@@ -1,17 +1,21 @@
 //! The `BatchAppend` call: any number of appends, each in one or more requests.
 //!
-//! The appends that arrive while others are being committed form the next round. They thus take
-//! effect in order, and share a commit.
+//! The appends that arrive together form a round, and share a commit. Rounds take effect in order.
+//! On the store's leader, several are in flight.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::pin;
 
-use futures_util::StreamExt as _;
+use futures_util::Stream;
+use futures_util::future::{Fuse, FutureExt as _};
+use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use kontiki_broker::Session;
+use kontiki_broker::events::Turn;
 use kontiki_broker::events::request::Expected;
 use kontiki_broker::memory::Share;
 use kontiki_grpc::Reservations;
 use tokio::sync::mpsc;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 use uuid::Uuid;
 
 use super::target;
@@ -28,6 +32,9 @@ use crate::wire::{self, Empty};
 
 /// Maximum number of requests in one round.
 const ROUND_REQUESTS_MAX: usize = 512;
+/// No further round starts while this many rounds, or bytes of events, are in flight.
+const ROUNDS_MAX: usize = 64;
+const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of appends on one call that still wait for their final request.
 const UNFINISHED_MAX: usize = 256;
 
@@ -47,35 +54,60 @@ struct Pending {
 pub(super) async fn serve(
     session: &Session,
     gateway: &Gateway,
-    requests: Streaming<BatchRequest>,
+    requests: impl Stream<Item = Result<BatchRequest, Status>> + Unpin,
     reservations: Reservations,
     responses: &mpsc::Sender<Result<BatchResponse, Status>>,
 ) -> Result<(), Status> {
     let mut rounds = requests.ready_chunks(ROUND_REQUESTS_MAX);
     let mut unfinished = Unfinished::new(Builder::for_gateway(gateway));
-    loop {
-        let round = tokio::select! {
+    let (mut in_flight, mut bytes) = (FuturesOrdered::new(), 0);
+    let (mut turn, mut successor) = (Some(Turn::default()), pin!(Fuse::terminated()));
+    // An error that ends the call must not hide the results of the appends that have started.
+    let (mut end, mut unsent) = (None, VecDeque::new());
+    while end.is_none() || !in_flight.is_empty() || !unsent.is_empty() {
+        let has_room =
+            unsent.is_empty() && in_flight.len() < ROUNDS_MAX && bytes < IN_FLIGHT_BYTES_MAX;
+        tokio::select! {
             biased;
-            () = responses.closed() => None,
-            error = session.ended() => return Err(status(error)),
-            round = rounds.next() => round,
-        };
-        let Some(round) = round else { return Ok(()) };
-        let mut finished = Vec::new();
-        for request in round {
-            finished.extend(unfinished.add(request?, reservations.next())?);
-        }
-        // An error that ends the call must not hide the results of the round's other appends.
-        let mut end = Ok(());
-        for response in perform(session, &gateway.store, finished).await {
-            match response {
-                // If the client has disconnected, the next round ends the call.
-                Ok(response) => drop(responses.send(Ok(response)).await),
-                Err(error) => end = Err(error),
+            () = responses.closed(), if end.is_none() => end = Some(Ok(())),
+            error = session.ended(), if end.is_none() => end = Some(Err(status(error))),
+            // Rounds must complete and release their memory even if the client does not read.
+            permit = responses.reserve(), if !unsent.is_empty() => {
+                if let (Ok(permit), Some(response)) = (permit, unsent.pop_front()) {
+                    permit.send(Ok(response));
+                }
+            }
+            Some((size, results)) = in_flight.next() => {
+                bytes -= size;
+                for result in results {
+                    match result {
+                        Ok(response) => unsent.push_back(response),
+                        Err(error) => end = Some(Err(error)),
+                    }
+                }
+                if in_flight.is_empty() {
+                    turn = Some(Turn::default());
+                }
+            }
+            next = &mut successor, if turn.is_none() => turn = Some(next),
+            round = rounds.next(), if end.is_none() && turn.is_some() && has_room => {
+                match round.map(|round| unfinished.add_all(round, &reservations)).transpose() {
+                    Ok(Some(finished)) if finished.is_empty() => {}
+                    Ok(Some(finished)) => {
+                        let mut own = turn.take().expect("the branch requires a turn");
+                        successor.set(own.successor(in_flight.len() + 1).fuse());
+                        let builders = finished.iter().flat_map(|it| &it.builder);
+                        let size: usize = builders.map(Builder::bytes).sum();
+                        bytes += size;
+                        let performed = perform(session, &gateway.store, finished, own);
+                        in_flight.push_back(performed.map(move |results| (size, results)));
+                    }
+                    last => end = Some(last.map(drop)),
+                }
             }
         }
-        end?;
     }
+    end.unwrap_or(Ok(()))
 }
 
 /// Joins the requests of each append.
@@ -88,6 +120,19 @@ struct Unfinished {
 impl Unfinished {
     fn new(empty: Builder) -> Self {
         Self { appends: BTreeMap::new(), empty }
+    }
+
+    /// Returns the appends that these requests complete.
+    fn add_all(
+        &mut self,
+        requests: Vec<Result<BatchRequest, Status>>,
+        reservations: &Reservations,
+    ) -> Result<Vec<Pending>, Status> {
+        let mut finished = Vec::new();
+        for request in requests {
+            finished.extend(self.add(request?, reservations.next())?);
+        }
+        Ok(finished)
     }
 
     /// Returns the request's append if it is now complete.
@@ -159,6 +204,7 @@ async fn perform(
     session: &Session,
     store: &str,
     finished: Vec<Pending>,
+    turn: Turn,
 ) -> Vec<Result<BatchResponse, Status>> {
     let (mut responses, mut appends, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
     let now_ms = session.wall_ms();
@@ -174,7 +220,7 @@ async fn perform(
             Err(failure) => responses.push(respond(response, Err(failure))),
         }
     }
-    let results = append::all(session, store, appends).await;
+    let results = append::all(session, store, appends, turn).await;
     for ((response, stream, _shares), result) in waiting.into_iter().zip(results) {
         let result = match result {
             Ok(it) => target::succeeded(session, store, &stream, &it).await.map_err(Failure::from),
@@ -223,8 +269,7 @@ fn error(failure: Failure) -> Result<BatchError, Status> {
             (status, detail("event_store.client.AccessDenied", &Empty {}))
         }
         Failure::Other(status) => {
-            let refusals = [Code::InvalidArgument, Code::FailedPrecondition, Code::Unimplemented];
-            if !refusals.contains(&status.code()) {
+            if !append::is_refusal(&status) {
                 return Err(status);
             }
             let request = BadRequest { message: status.message().to_owned() };
@@ -257,7 +302,10 @@ fn conflict(mismatch: &Mismatch) -> (Status, prost_types::Any) {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_broker::testing::{self, Disk, TestNode};
+    use std::time::Duration;
+
+    use kontiki_broker::testing::{self, Device, Disk, TestNode};
+    use tokio::time::sleep;
 
     use super::*;
     use crate::event::timestamp;
@@ -301,11 +349,39 @@ mod tests {
             request.target.as_mut().unwrap().deadline =
                 Some(timestamp(session.wall_ms() + margin_ms));
             let finished = unfinished.add(request, None).unwrap().into_iter().collect();
-            let response =
-                Box::pin(perform(&session, "_events", finished)).await.remove(0).unwrap();
+            let response = Box::pin(perform(&session, "_events", finished, Turn::default()))
+                .await
+                .remove(0)
+                .unwrap();
             let has_failed = matches!(response.result, Some(batch_response::Result::Error(_)));
             assert_eq!(has_failed, stored == 0);
             assert_eq!(session.describe_stream("_events", stream).await.unwrap().count, stored);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rounds_start_before_the_previous_commit_and_keep_their_order() {
+        let disk = Disk::new();
+        let node = Box::pin(TestNode::start(testing::start(&disk, 1_700_000_000_000))).await;
+        let (session, broker, store) = (node.session(), node.broker.clone(), "s".to_owned());
+        session.create_event_store(&store).await.unwrap();
+        let gateway = Gateway { broker, store, limits: kontiki_grpc::Options::default() };
+        disk.faults().set_sync_delay(Device::Rows, Duration::from_millis(200));
+        let (sender, mut responses) = mpsc::channel(10);
+        let requests = futures_util::stream::iter(0..10_u64).then(async |number| {
+            sleep(Duration::from_millis(10)).await;
+            assert_eq!(sender.capacity(), 10, "request {number} waited for a response");
+            let mut request = request(u128::from(number) + 1, Some("a"), true);
+            if let Some(last) = number.checked_sub(1) {
+                request.target.as_mut().unwrap().expected = Some(Wanted::Revision(last));
+            }
+            Ok(request)
+        });
+        let reservations = Reservations::from_extensions(&tonic::Extensions::new());
+        Box::pin(serve(&session, &gateway, pin!(requests), reservations, &sender)).await.unwrap();
+        for _ in 0..10 {
+            let result = responses.try_recv().unwrap().unwrap().result;
+            assert!(matches!(result, Some(batch_response::Result::Success(_))), "{result:?}");
         }
     }
 

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::decide::{Decider, Decision, Failure};
 use super::errors::{interrupted, is_unchecked, postponed, unchecked};
 use super::pending::Pending;
+use super::turn::{Chain, Turn};
 use crate::Events;
 use crate::event::NewEvent;
 use crate::metrics::Metrics;
@@ -62,7 +64,9 @@ pub(super) struct Appends {
     pub(super) unit: Option<TransactionId>,
 }
 
-struct Job {
+pub(super) struct Job {
+    /// See [`Chain::is_broken`].
+    is_broken: Arc<AtomicBool>,
     appends: Appends,
     answer: oneshot::Sender<Results>,
 }
@@ -78,13 +82,24 @@ impl Appenders {
         service: &Events,
         replica: &Shard,
         appends: Appends,
+        turn: &mut Turn,
         deadline: Instant,
     ) -> Results {
-        let (count, sender) =
-            (appends.list.len(), self.sender(service, replica, appends.partition));
+        let (count, partition) = (appends.list.len(), appends.partition);
+        let chain = turn.chain.take().filter(|chain| chain.partition == partition);
+        let chain = chain.unwrap_or_else(|| Chain {
+            partition,
+            appender: self.sender(service, replica, partition),
+            is_broken: Arc::default(),
+        });
         let (answer, answered) = oneshot::channel();
         let subject = || format!("shard {}", replica.id());
-        let error = match timeout_at(deadline, sender.send(Job { appends, answer })).await {
+        let job = Job { is_broken: Arc::clone(&chain.is_broken), appends, answer };
+        let queued = timeout_at(deadline, chain.appender.send(job)).await;
+        if matches!(queued, Ok(Ok(()))) {
+            turn.pass_on(chain);
+        }
+        let error = match queued {
             Err(_) => Error::leader_timeout(&subject()),
             Ok(Err(_)) => interrupted(),
             Ok(Ok(())) => match timeout_at(deadline, answered).await {
@@ -144,7 +159,7 @@ async fn run(target: Target, mut jobs: mpsc::Receiver<Job>) {
         Err(error) => error,
     };
     jobs.close();
-    while let Some(Job { appends, answer }) = jobs.recv().await {
+    while let Some(Job { appends, answer, .. }) = jobs.recv().await {
         // The caller may have timed out.
         drop(answer.send(vec![Err(error.clone()); appends.list.len()]));
     }
@@ -270,8 +285,11 @@ impl<'a> Appender<'a> {
         }
     }
 
-    fn decide(&mut self, Job { appends, answer }: Job, rows: &mut usize) -> Result<(), Failure> {
-        if answer.is_closed() {
+    fn decide(&mut self, job: Job, rows: &mut usize) -> Result<(), Failure> {
+        let Job { is_broken, appends, answer } = job;
+        if answer.is_closed() || is_broken.load(Ordering::Relaxed) {
+            is_broken.store(true, Ordering::Relaxed);
+            self.send(answer, vec![Err(interrupted()); appends.list.len()]);
             return Ok(());
         }
         let (view, space) = self.target.replica.view();
@@ -299,6 +317,13 @@ impl<'a> Appender<'a> {
                 self.propose(appends.unit)?;
             }
         }
+        // A protocol can also repeat a refused or duplicate append, with other rules for ids.
+        let is_final = |(_, decision): &(u64, Decision)| match decision {
+            Ok(AppendOutcome::Appended(appended)) => !appended.is_duplicate,
+            Ok(AppendOutcome::Conflict(_)) => true,
+            Err(_) => false,
+        };
+        is_broken.store(!decisions.iter().all(is_final), Ordering::Relaxed);
         self.answers.push_back(Answer { decisions, sender: answer });
         Ok(())
     }

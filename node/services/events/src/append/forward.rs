@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::appender::{Appends, Results};
 use super::errors::{interrupted, is_interruption};
+use super::turn::Turn;
 use crate::Events;
 use crate::event::NewEvent;
 use crate::request::{Append, AppendOutcome};
@@ -48,7 +49,9 @@ impl Events {
             reading.read_confirmed(|_, _| Ok(())).await?;
         }
         let appends = Appends { partition: PartitionId(partition), list: list.into(), unit };
-        let results = self.appenders.submit(self, reading.replica, appends, reading.deadline).await;
+        let turn = &mut Turn::default();
+        let results =
+            self.appenders.submit(self, reading.replica, appends, turn, reading.deadline).await;
         let answer = |result: Result<_, Error>| {
             result.map_or_else(|error| Answer::Failed(error.into()), Answer::Done)
         };
@@ -61,10 +64,14 @@ impl Events {
         &self,
         shard: ShardId,
         appends: Appends,
+        turn: &mut Turn,
         deadline: Instant,
     ) -> Results {
         if let Some(replica) = self.node.raft.shard(shard).filter(is_ready_leader) {
-            return self.appenders.submit(self, &replica, appends, deadline).await;
+            return self.appenders.submit(self, &replica, appends, turn, deadline).await;
+        }
+        if let Err(error) = turn.wait_for_earlier().await {
+            return vec![Err(error); appends.list.len()];
         }
         let (mut results, mut rest) = (Results::new(), &*appends.list);
         while !rest.is_empty() {

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::appender::{Appends, Results};
 use super::merge;
+use super::turn::Turn;
 use crate::Events;
 use crate::event::METADATA_PREFIX;
 use crate::metadata::{DELETE_RULE, METADATA_RULE, Metadata, WRITE_RULE};
@@ -57,7 +58,7 @@ impl Events {
             return merge(denials, Vec::new());
         }
         let checked = Appends { list: list.into(), ..appends };
-        merge(denials, self.send(location.shard, checked, deadline).await)
+        merge(denials, self.send(location.shard, checked, &mut Turn::default(), deadline).await)
     }
 
     /// Checks each rule that the appends need once.
