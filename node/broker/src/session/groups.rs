@@ -9,7 +9,7 @@ use kontiki_groups::coordinator::{
     MemberDescription, PatternUser, Subscription,
 };
 use kontiki_groups::membership::{Join, Membership};
-use kontiki_groups::offsets::{Lag, Offset, Position};
+use kontiki_groups::offsets::{CommitOrder, Lag, Offset, Position};
 use kontiki_shards::{Error, Kind as ErrorKind, Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
@@ -118,6 +118,26 @@ impl Session {
         };
         let result = result.map(|result| denied.merge(result, |_, error| Err(error)));
         call.finish_all(result)
+    }
+
+    /// Like [`commit_offsets`](Self::commit_offsets), for a connection that pipelines its commits.
+    ///
+    /// # Errors
+    /// The client is not a member that may commit.
+    pub async fn commit_offsets_in_order(
+        &self,
+        group: &str,
+        by: Committer,
+        mut offsets: Vec<Offset>,
+        order: Box<dyn CommitOrder>,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        let call = self.caller.start(Verb::CommitOffsets, group)?;
+        let denied = self.caller.take_denied(Verb::Fetch, &mut offsets, |one| &one.topic);
+        let result = match denied.covers_all() {
+            true => Ok(Vec::new()),
+            false => self.services.groups.commit_in_order(group, by, offsets, order).await,
+        };
+        call.finish_all(result.map(|result| denied.merge(result, |_, error| Err(error))))
     }
 
     /// Returns a group's committed offsets for `partitions`, or for all partitions if `None`.

@@ -1,5 +1,6 @@
 //! A client connection. As in Kafka, requests take effect and are answered in the order in which
-//! they arrive. They run one at a time, except that consecutive `Produce` requests are pipelined.
+//! they arrive. They run one at a time, except that consecutive `Produce` requests are pipelined,
+//! and so are consecutive `OffsetCommit` requests.
 //!
 //! `read` decodes the requests, `order` tracks the running ones, `write` sends the responses, and
 //! `state` is shared by the handlers.

@@ -1,18 +1,21 @@
 //! Committed offsets and lag of consumer groups.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kontiki_log::offsets::{Backlog, FoundOffset, OffsetSpec, Query, Unread};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, NameFilter, Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::{ShardId, TopicId};
+use tokio::time::timeout_at;
 
 use crate::Groups;
 use crate::coordinator::{Committer, TopicPartition};
 use crate::error::subscribed_to;
-use crate::request::{Commit, DeleteOffsets, DeleteUnsubscribed, GetOffsets};
+use crate::request::{Commit, DeleteOffsets, DeleteUnsubscribed, GetOffsets, GroupOperation};
 
 /// An offset to commit: the position from which the group resumes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,7 +94,49 @@ impl Lag {
     }
 }
 
+/// The place of a commit among those that one connection has in flight. It is dropped when the
+/// commit ends.
+pub trait CommitOrder: Send {
+    /// Lets the next commit start before this one has ended.
+    fn start_next(&mut self);
+
+    /// Waits until the earlier commits have ended. Returns whether this one must be repeated,
+    /// because it has failed, or the repeat of an earlier one may have overwritten it.
+    fn must_repeat(&mut self, has_failed: bool) -> BoxFuture<'_, bool>;
+}
+
 impl Groups {
+    /// Like [`commit`](Self::commit) with forwarding. On the group's coordinator, it does not wait
+    /// for the connection's earlier commits before it is proposed.
+    ///
+    /// # Errors
+    /// As [`commit`](Self::commit).
+    #[boxed]
+    pub async fn commit_in_order(
+        self: &Arc<Self>,
+        group: &str,
+        by: Committer,
+        offsets: Vec<Offset>,
+        mut order: Box<dyn CommitOrder>,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        let mut commits = Vec::with_capacity(offsets.len());
+        let resolved = self.resolve_offsets(offsets)?.into_iter();
+        let outcomes = resolved.map(|one| one.map(|commit| commits.push(commit))).collect();
+        let operation = GroupOperation::Commit { by: by.clone(), offsets: commits.clone() };
+        let mut is_stored = false;
+        if let Some(response) = self.try_enqueue(group, operation) {
+            order.start_next();
+            let response = timeout_at(self.node.default_deadline(), response).await;
+            let response =
+                response.map_err(|_| Error::leader_timeout("the group's coordinator"))?;
+            is_stored = matches!(response, Ok(Ok(_)));
+        }
+        if order.must_repeat(!is_stored).await {
+            self.call_leader(group, Commit(by, commits), Routing::Forward).await?;
+        }
+        Ok(outcomes)
+    }
+
     /// Commits offsets. Returns one result per offset, in request order.
     ///
     /// # Errors

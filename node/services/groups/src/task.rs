@@ -11,7 +11,7 @@ use std::time::Duration;
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::options::GroupOptions;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Code, Error, Kind, is_ready_leader};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::catalog::configs::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
 use kontiki_state::group::{Command, PartitionCommit, Reply, SaveGroup, TopicPartition, read};
@@ -48,6 +48,8 @@ pub(crate) struct TaskHandle {
 /// A queued request and the channel for its response.
 pub(crate) struct QueuedRequest {
     operation: GroupOperation,
+    /// Whether a later request must not overtake this one, so that it cannot pass to another task.
+    is_ordered: bool,
     response: oneshot::Sender<Result<GroupResponse, Error>>,
 }
 
@@ -91,12 +93,26 @@ impl Groups {
         operation: GroupOperation,
     ) -> Result<GroupResponse, Error> {
         let (response, receiver) = oneshot::channel();
-        let queued = QueuedRequest { operation, response };
+        let queued = QueuedRequest { operation, is_ordered: false, response };
         self.enqueue(reading.replica, group, queued).await;
         let timed_out = |_| Error::leader_timeout("the group's coordinator");
         let response =
             tokio::time::timeout_at(reading.deadline, receiver).await.map_err(timed_out)?;
         response.unwrap_or_else(|_| Err(not_leader(reading.replica)))
+    }
+
+    /// Queues a request without waiting, if this node coordinates the group and has room. Such
+    /// requests take effect in the order of these calls, or fail.
+    pub(crate) fn try_enqueue(
+        self: &Arc<Self>,
+        group: &str,
+        operation: GroupOperation,
+    ) -> Option<oneshot::Receiver<Result<GroupResponse, Error>>> {
+        let shard = self.node.raft.shard(self.shard_of(group).ok()?);
+        let shard = shard.filter(|shard| is_ready_leader(shard) && !self.node.is_stopping())?;
+        let (response, receiver) = oneshot::channel();
+        let queued = QueuedRequest { operation, is_ordered: true, response };
+        self.task_sender(&shard, group).try_send(queued).ok().map(|()| receiver)
     }
 
     async fn enqueue(self: &Arc<Self>, shard: &Shard, group: String, mut queued: QueuedRequest) {
@@ -171,6 +187,9 @@ impl Groups {
         while let Ok(one) = queued.try_recv() {
             if let Some(error) = &failed {
                 let _ = one.response.send(Err(error.clone()));
+                continue;
+            }
+            if one.is_ordered {
                 continue;
             }
             let (groups, shard, group) = (Arc::clone(&self), shard.clone(), key.1.clone());
@@ -369,7 +388,7 @@ impl GroupTask {
             random: &|| node.random().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes)),
             allows_mixed_groups: node.feature_level() >= FeatureLevel::MIXED_GROUPS,
         };
-        for QueuedRequest { operation, response } in batch.drain(..) {
+        for QueuedRequest { operation, response, .. } in batch.drain(..) {
             self.last_token += 1;
             let (request, pending) = match operation {
                 GroupOperation::Coordinator(request) => (request, PendingAction::Respond),

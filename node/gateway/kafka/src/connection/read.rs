@@ -43,8 +43,8 @@ pub(super) struct RequestReader {
     caller: Caller,
     state: Arc<ConnectionState>,
     memory: Arc<Memory>,
-    /// If the last request was a `Produce`: the connection's count of resubmissions at its start.
-    last_produce: Option<u64>,
+    /// If the last request can be pipelined: its API, and the count of resubmissions at its start.
+    pipelined: Option<(ApiKey, u64)>,
     /// Reading is paused until this time.
     muted_until: Option<Instant>,
     /// No further request is read.
@@ -82,14 +82,14 @@ impl RequestReader {
         let memory = gateway.broker.memory();
         let state = Arc::new(ConnectionState::new(gateway));
         let gateway = Arc::clone(gateway);
-        let (last_produce, muted_until, closed) = (None, None, false);
+        let (pipelined, muted_until, closed) = (None, None, false);
         Self {
             gateway,
             reader: BufReader::with_capacity(BUFFER_BYTES, reader),
             caller,
             state,
             memory,
-            last_produce,
+            pipelined,
             muted_until,
             closed,
             client_closed,
@@ -157,17 +157,17 @@ impl RequestReader {
         self.start_request(row, version, bytes, share).await.map(Some)
     }
 
-    /// Waits until a request can start without overtaking an earlier one. A `Produce` fixes the
-    /// order of its batches when it starts, so the next one need not wait for it.
+    /// Waits until a request can start without overtaking an earlier one. A `Produce` or
+    /// `OffsetCommit` fixes its order when it starts, so the next of its kind need not wait for it.
     async fn wait_for_turn(&mut self, key: ApiKey) {
         let state = &self.state;
-        let produce =
-            || (key == ApiKey::Produce).then(|| state.resubmissions.load(Ordering::Relaxed));
+        let can_pipeline = matches!(key, ApiKey::Produce | ApiKey::OffsetCommit);
+        let current = || can_pipeline.then(|| (key, state.resubmissions.load(Ordering::Relaxed)));
         // After a resubmission, a new batch would arrive before those that are still to be
         // resubmitted, and would have to be resubmitted too.
-        if self.last_produce.is_none() || self.last_produce != produce() {
+        if self.pipelined.is_none() || self.pipelined != current() {
             state.order.wait_until_idle().await;
-            self.last_produce = produce();
+            self.pipelined = current();
         }
     }
 

@@ -25,7 +25,7 @@ pub(crate) struct ConnectionState {
     pub(crate) has_failed_batch: AtomicBool,
     /// Whether the client has identified itself as librdkafka in `ApiVersions`.
     pub(crate) is_librdkafka: AtomicBool,
-    /// Counts the times that `Produce` has submitted batches again, behind those of later requests.
+    /// Counts the times that a request was submitted again, behind later requests.
     pub(crate) resubmissions: AtomicU64,
     /// The running requests.
     pub(crate) order: Arc<RequestOrder>,

@@ -1,5 +1,7 @@
 //! Tests of the consumer group APIs.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -18,6 +20,7 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, SyncGroupRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
+use kontiki_broker::testing::Device;
 
 use super::basics::metadata_request;
 use super::node::{Client, TestNode};
@@ -93,6 +96,28 @@ async fn committed(client: &mut Client, version: i16, name: &str) -> Vec<i64> {
     let response = client.call(version, &request).await;
     let partitions = response.topics[0].partitions.iter();
     partitions.map(|partition| partition.committed_offset).collect()
+}
+
+#[tokio::test]
+async fn pipelined_commits_share_entries_and_the_last_one_stands() {
+    let (node, mut client) = setup().await;
+    node.disk.faults().set_sync_delay(Device::Rows, Duration::from_millis(20));
+    let entries = || node.broker.shard_statuses().iter().map(|it| it.applied.0).sum::<u64>();
+    let before = entries();
+    // The refusal makes the commits after it take the path of a retry.
+    let is_refused = |offset| offset == 97;
+    for offset in 0..100 {
+        let mut request =
+            if is_refused(offset) { commit("g", 1, "x") } else { commit("g", -1, "") };
+        request.topics[0].partitions[0].committed_offset = offset;
+        client.send(8, &request).await;
+    }
+    for offset in 0..100 {
+        let response = client.receive::<OffsetCommitRequest>(8).await;
+        assert_eq!(response.topics[0].partitions[0].error_code != 0, is_refused(offset));
+    }
+    assert_eq!(committed(&mut client, 7, "g").await, [-1, 99]);
+    assert!(entries() - before < 99);
 }
 
 #[tokio::test]

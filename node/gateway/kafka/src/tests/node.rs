@@ -22,6 +22,7 @@ use crate::Options;
 pub(super) struct TestNode {
     base: testing::TestNode,
     pub(super) address: SocketAddr,
+    pub(super) disk: Disk,
     _stop: watch::Sender<bool>,
 }
 
@@ -56,7 +57,8 @@ impl TestNode {
             Acceptor::bind("kafka", "127.0.0.1:0", limits, ConnectionMetrics::default()).await;
         let acceptor = bound.expect("a port is free");
         let address = acceptor.address().expect("the listener is bound");
-        let mut start = testing::start(&Disk::new(), now_ms());
+        let disk = Disk::new();
+        let mut start = testing::start(&disk, now_ms());
         configure(&mut start);
         start.spec.listeners.insert(KAFKA_LISTENER.to_owned(), address.to_string());
         start.spec.rack = Some("a".to_owned());
@@ -66,7 +68,7 @@ impl TestNode {
         tokio::spawn(async move {
             crate::serve(serving, &options, None, acceptor, stopped).await;
         });
-        Self { base, address, _stop: stop }
+        Self { base, address, disk, _stop: stop }
     }
 
     pub(super) async fn connect(&self) -> Client {
