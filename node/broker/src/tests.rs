@@ -21,6 +21,7 @@ mod certificate_administrators;
 mod clock_steps;
 mod cluster;
 mod cold_reads;
+mod commit_counts;
 mod compaction;
 mod connections;
 mod consumer_failover;

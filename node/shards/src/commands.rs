@@ -103,7 +103,8 @@ impl Node {
         self.call_partitions(shard, command, self.default_deadline()).await
     }
 
-    /// Proposes a command to the catalog, and returns the reply.
+    /// Proposes a command to the catalog, and returns the reply. A repeated declaration takes no
+    /// commit, but other nodes may still lack the original: see [`Self::sync_catalog_all`].
     ///
     /// # Errors
     /// The command is rejected, or the catalog is unavailable.
@@ -114,7 +115,17 @@ impl Node {
         deadline: Instant,
     ) -> Result<catalog::Reply, Error> {
         let options = ProposeOptions::applied_by(deadline).fail_fast();
-        let reply = self.call_catalog_with(command, options).await;
+        let repeat = || self.catalog.read(|catalog| catalog.outcome_of_repeat(&command));
+        let mut outcome = repeat();
+        if outcome.is_some() {
+            // A lease is not enough: a client can see a deletion before that is acknowledged.
+            self.catalog_barrier(deadline).await?;
+            outcome = repeat();
+        }
+        let reply = match outcome {
+            Some(outcome) => outcome.map_err(Error::from),
+            None => self.call_catalog_with(command, options).await,
+        };
         // A client that is told "already exists" may use that topic or other resource through any
         // node next. So wait until all nodes know it.
         if reply.as_ref().is_err_and(|error| error.kind == Kind::Exists) {

@@ -11,7 +11,7 @@ use kontiki_storage::id::ShardId;
 use kontiki_storage::memory::Device;
 
 use super::cluster::{TestCluster, three_nodes, three_nodes_with};
-use super::exchanges::{bind, exchange, publication, publish, queue};
+use super::exchanges::{bind, bound, exchange, publication, publish, queue};
 use super::logins::authenticator;
 use super::node::{TestNode, eventually};
 use crate::exchanges::{BindingQuery, CreateExchange, ExchangeKind, Publish};
@@ -48,6 +48,23 @@ async fn a_publish_sees_every_acknowledged_binding_or_is_rejected() {
         }
     };
     assert_eq!(copies.len(), 1);
+}
+
+#[tokio::test]
+async fn a_stale_copy_does_not_confirm_a_removed_exchange_or_binding() {
+    let cluster = three_nodes(Options::default()).await;
+    let (leader, number, isolated) = roles(&cluster);
+    exchange(leader, "x", ExchangeKind::Fanout).await;
+    queue(leader, "q", &[]).await;
+    bind(leader, "x", "q", "").await;
+    cluster.stall(number);
+    leader.session.delete_exchange("x", false).await.unwrap();
+    let (created, rebound, ()) = tokio::join!(
+        isolated.session.create_exchange(CreateExchange::new("x", ExchangeKind::Fanout)),
+        isolated.session.bind(bound("x", "q", "")),
+        async { cluster.heal(number) },
+    );
+    assert!(created != Ok(false) && rebound != Ok(false), "{created:?}, {rebound:?}");
 }
 
 #[tokio::test]

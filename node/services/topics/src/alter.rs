@@ -75,10 +75,17 @@ impl Topics {
         let Reply::TopicAltered { settings_version, settings, partitions } = reply else {
             return Err(unexpected_reply(name));
         };
-        let updated = self.propose_to_partitions(entity, name, partitions, deadline, |at| {
-            let (partition, settings, queue) = (at.partition, settings.clone(), queue.clone());
-            partition::Command::UpdateSettings { partition, settings, settings_version, queue }
-        });
+        let updated = self.propose_to_partitions(
+            entity,
+            name,
+            partitions,
+            settings_version,
+            deadline,
+            |at| {
+                let (partition, settings, queue) = (at.partition, settings.clone(), queue.clone());
+                partition::Command::UpdateSettings { partition, settings, settings_version, queue }
+            },
+        );
         let (updated, ()) = tokio::join!(updated, node.sync_catalog_all());
         updated.map_err(|error| {
             let detail = format!(

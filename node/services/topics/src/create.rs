@@ -347,7 +347,14 @@ impl Topics {
             queue: queue.clone().map(QueueSettings::without_labels),
             level,
         };
-        let created = self.propose_to_partitions(entity, name, partitions, deadline, command);
+        let created = self.propose_to_partitions(
+            entity,
+            name,
+            partitions,
+            settings_version,
+            deadline,
+            command,
+        );
         let (created, ()) = tokio::join!(created, self.node.sync_catalog_all());
         created.map_err(|error| {
             let detail = format!(

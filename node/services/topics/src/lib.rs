@@ -177,18 +177,31 @@ impl Topics {
         broker.register("drain_discarded_messages", help, self.drains.discarded.clone());
     }
 
-    /// Proposes a command to each partition, with bounded concurrency. Stops at the first error.
+    /// Whether this node's replica shows a live partition with these settings or newer ones.
+    fn has_settings(&self, at: PartitionPlacement, version: u64) -> bool {
+        let Some(replica) = self.node.raft.shard(at.shard) else { return false };
+        let (view, space) = replica.view();
+        let state = partition::read::partition(view.as_ref(), space, at.partition);
+        state.ok().flatten().is_some_and(|it| it.is_live() && it.settings_version >= version)
+    }
+
+    /// Proposes a command to each partition that may lack a version of the settings, with bounded
+    /// concurrency. Stops at the first error.
     async fn propose_to_partitions(
         &self,
         entity: Entity,
         name: &str,
         partitions: Vec<PartitionPlacement>,
+        settings_version: u64,
         deadline: Instant,
         command: impl Fn(PartitionPlacement) -> partition::Command,
     ) -> Result<(), Error> {
         let proposals = partitions.into_iter().map(|at| {
             let command = command(at);
             async move {
+                if self.has_settings(at, settings_version) {
+                    return Ok(());
+                }
                 let proposals = self.node.propose_to_partition(at.shard, command, deadline).await;
                 proposals.map(drop).map_err(|error| entity.named(name, error))
             }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
-use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +10,12 @@ use kontiki_groups::coordinator::Committer;
 use kontiki_groups::offsets::{Offset, ValidatedOffsets};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
 use kontiki_state::Rejection;
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{Expected, StageOffsets, TopicPartition};
 use kontiki_state::partition::ProducerEpoch;
 use kontiki_state::rejection::{StoreOperation, TransactionRejection};
 use kontiki_state::transaction::{
-    EPOCH_MAX, Origin, PARTITIONS_MAX, Participant, Phase, RETRY_WINDOW_MS, Refusal, Step,
+    EPOCH_MAX, PARTITIONS_MAX, Participant, Phase, RETRY_WINDOW_MS, Refusal, Reply, Step,
     StepReply, Transaction, Write, read,
 };
 use kontiki_storage::id::{NodeId, PartitionId, ProducerId, ShardId};
@@ -69,7 +69,8 @@ impl Transactions {
             ids_max: options.ids_max,
         };
         let deadline = self.node.default_deadline();
-        let (producer, unfinished) = producer_of(self.coordinate(shard, init, deadline).await?)?;
+        let reply = self.coordinate(shard, &[init], deadline).await?;
+        let (producer, unfinished) = producer_of(first_step(reply)?)?;
         if let Some(finish) = unfinished {
             if finish.decision == Decision::Abort {
                 self.metrics.count(Form::Kafka, Outcome::Aborted);
@@ -92,7 +93,7 @@ impl Transactions {
         producer: ProducerIdentity,
         partitions: Vec<(String, u32)>,
     ) -> Result<Vec<Option<Error>>, Error> {
-        self.coordinator_of(name)?;
+        let coordinator = self.coordinator_of(name)?;
         if partitions.len() > PARTITIONS_MAX {
             let expected = format!("at most {PARTITIONS_MAX}");
             return Err(Error::invalid("the number of partitions", partitions.len(), &expected));
@@ -112,7 +113,12 @@ impl Transactions {
         }
         let participants = by_shard.keys().copied().map(output_participant).collect();
         let named = named.into_iter().collect();
-        let row = self.enlist(name, producer, true, participants, named).await?;
+        let open = |&partition| Write::Open { partition, producer, is_new_epoch: false };
+        let own = by_shard.get(&coordinator).map(|own| own.iter().map(open).collect());
+        let (row, is_staged) = self.enlist(name, producer, true, participants, named, own).await?;
+        if is_staged {
+            by_shard.remove(&coordinator);
+        }
         Box::pin(self.open_partitions(name, producer, row, by_shard)).await?;
         Ok(errors)
     }
@@ -126,7 +132,7 @@ impl Transactions {
         mut row: Transaction,
         mut by_shard: BTreeMap<ShardId, BTreeSet<PartitionId>>,
     ) -> Result<(), Error> {
-        let is_new_epoch = matches!(row.origin, Origin::Kafka { reuses_epoch: false, .. });
+        let is_new_epoch = row.is_new_epoch();
         let (id, deadline) = (row.id, self.node.default_deadline());
         loop {
             let mut stages = Vec::with_capacity(by_shard.len());
@@ -157,7 +163,7 @@ impl Transactions {
             let added = by_shard.keys().copied().filter(|shard| !is_listed(*shard));
             let added: Vec<_> = added.map(output_participant).collect();
             if !added.is_empty() {
-                row = self.enlist(name, producer, false, added, Vec::new()).await?;
+                (row, _) = self.enlist(name, producer, false, added, Vec::new(), None).await?;
             }
             // The producer has ended the transaction meanwhile, so this request is outdated.
             if row.id != id {
@@ -179,7 +185,7 @@ impl Transactions {
         group: &str,
     ) -> Result<(), Error> {
         let participants = vec![group_participant(self.groups.shard_of(group)?)];
-        self.enlist(name, producer, true, participants, Vec::new()).await.map(drop)
+        self.enlist(name, producer, true, participants, Vec::new(), None).await.map(drop)
     }
 
     /// Kafka's `TxnOffsetCommit`: stages offsets that the transaction's commit makes current.
@@ -198,7 +204,7 @@ impl Transactions {
         by: Committer,
         offsets: Vec<Offset>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.coordinator_of(name)?;
+        let coordinator = self.coordinator_of(name)?;
         let (mut enlisted, mut retries) = (None, 0);
         loop {
             let validated = self.groups.validate_transactional(group, by.clone(), offsets.clone());
@@ -211,25 +217,51 @@ impl Transactions {
             if commits.is_empty() && !results.iter().any(has_oversized_metadata) {
                 return Ok(results);
             }
+            let writes = (!commits.is_empty()).then(|| {
+                let group = group.to_owned();
+                vec![Write::Offsets(StageOffsets {
+                    group,
+                    version,
+                    offsets: commits,
+                    exclusive: false,
+                })]
+            });
+            if enlisted.is_none() && !begins {
+                enlisted = Box::pin(self.find_enlisted(name, producer, shard)).await?;
+            }
             // A retry must not enlist again: it could reach the producer's next transaction.
-            let row = match enlisted.take() {
-                Some(row) => row,
+            let (row, is_staged) = match enlisted.take() {
+                Some(row) => (row, false),
                 None => {
+                    // Only with KIP-890 does the epoch keep a delayed command out of that one.
+                    let own = if begins && shard == coordinator { writes.clone() } else { None };
                     let participants = vec![group_participant(shard)];
-                    self.enlist(name, producer, begins, participants, Vec::new()).await?
+                    self.enlist(name, producer, begins, participants, Vec::new(), own).await?
                 }
             };
-            if commits.is_empty() {
-                return Ok(results);
-            }
-            let group = group.to_owned();
-            let stage = StageOffsets { group, version, offsets: commits, exclusive: false };
-            match self.stage(&row, shard, vec![Write::Offsets(stage)]).await {
+            let Some(writes) = writes.filter(|_| !is_staged) else { return Ok(results) };
+            match self.stage(&row, shard, writes).await {
                 Err(error) if error.code == Code::GROUP_CHANGED && retries < GROUP_RETRIES_MAX => {}
                 staged => return staged.map(|()| results),
             }
             (enlisted, retries) = (Some(row), retries + 1);
         }
+    }
+
+    /// Returns the producer's open transaction, if it already lists the shard of a group.
+    async fn find_enlisted(
+        &self,
+        name: &str,
+        producer: ProducerIdentity,
+        shard: ShardId,
+    ) -> Result<Option<Transaction>, Error> {
+        let entry = self.query(self.coordinator_of(name)?, GetProducer(name.to_owned())).await?;
+        let latest = entry.filter(|it| it.row.producer == producer).and_then(|it| it.transaction);
+        Ok(latest.filter(|row| {
+            row.state == State::Open
+                && !row.is_overdue(self.node.time_ms())
+                && row.participants.iter().any(|it| it.shard == shard && it.has_inputs)
+        }))
     }
 
     /// Kafka's `EndTxn`: decides the producer's transaction, and returns after all its markers and
@@ -268,8 +300,11 @@ impl Transactions {
         let name = name.to_owned();
         let end = Step::End { name, producer, decision, raises_epoch, spare, expected };
         let early = open.as_ref().and_then(|open| early_finish(open, decision));
+        let merges = self.node.supports(FeatureLevel::MERGED_STEPS);
+        let local = open.as_ref().filter(|open| merges && open.is_local()).map(|open| open.id);
         let service = Arc::clone(self);
-        let ended = self.tasks.detach(async move { service.end(shard, end, early).await }).await;
+        let ended =
+            self.tasks.detach(async move { service.end(shard, end, early, local).await }).await;
         let ended = ended.map_err(|error| match open {
             Some(open) if decision == Decision::Commit => {
                 commit_error(error, open.id, started.elapsed())
@@ -287,15 +322,24 @@ impl Transactions {
         shard: ShardId,
         end: Step,
         early: Option<(Finish, Phase)>,
+        local: Option<TransactionId>,
     ) -> Result<ProducerIdentity, Error> {
         let deadline = self.node.default_deadline();
         let mut steps = vec![end];
         steps.extend(early.as_ref().map(|(finish, phase)| finish.step(*phase)));
+        steps.extend(local.map(Step::CompleteLocal));
         let reply = self.propose_with_retries(shard, &steps, None, deadline).await?;
         let early = early.filter(|_| reply.refusal.is_none());
+        // A shard may have been added since the transaction was read.
+        let is_complete = reply.refusal.is_none()
+            && matches!(reply.steps.first(), Some(StepReply::Producer { unfinished: Some(row), .. })
+                if Some(row.id) == local && row.is_local());
         let (producer, unfinished) = producer_of(first_step(reply)?)?;
         if let Some(mut finish) = unfinished {
             self.metrics.count(Form::Kafka, finish.decision.into());
+            if is_complete {
+                return Ok(producer);
+            }
             finish.coordinator_phase =
                 early.and_then(|(early, phase)| (early.id == finish.id).then_some(phase));
             let finished = self.finish(&finish, with_grace(deadline)).await;
@@ -355,7 +399,8 @@ impl Transactions {
         Ok(at)
     }
 
-    /// Adds shards to the producer's transaction, and returns its row.
+    /// Adds shards to the producer's transaction. Returns its row, and whether the same command has
+    /// staged the `own` writes of the coordinator's shard.
     async fn enlist(
         &self,
         name: &str,
@@ -363,7 +408,8 @@ impl Transactions {
         begins: bool,
         participants: Vec<Participant>,
         partitions: Vec<TopicPartition>,
-    ) -> Result<Transaction, Error> {
+        own: Option<Vec<Write>>,
+    ) -> Result<(Transaction, bool), Error> {
         let (shard, deadline) = (self.coordinator_of(name)?, self.node.default_deadline());
         for participant in &participants {
             self.check_participant(participant.shard, deadline).await?;
@@ -376,18 +422,21 @@ impl Transactions {
             partitions,
             open_max: self.node.options.transactions.open_max,
         };
-        transaction_of(self.coordinate(shard, enlist, deadline).await?)
+        let own = own.filter(|_| self.node.supports(FeatureLevel::MERGED_STEPS));
+        let steps: Vec<Step> = [enlist].into_iter().chain(own.map(Step::StageEnlisted)).collect();
+        let reply = self.coordinate(shard, &steps, deadline).await?;
+        let is_staged = reply.steps.len() > 1;
+        Ok((transaction_of(first_step(reply)?)?, is_staged))
     }
 
-    /// Proposes a step to a transactional id's coordinator. If the previous transaction is still
+    /// Proposes steps to a transactional id's coordinator. If the previous transaction is still
     /// unfinished, finishes it instead of waiting for recovery, and retries.
     async fn coordinate(
         &self,
         shard: ShardId,
-        step: Step,
+        steps: &[Step],
         deadline: Instant,
-    ) -> Result<StepReply, Error> {
-        let steps = slice::from_ref(&step);
+    ) -> Result<Reply, Error> {
         let mut reply = self.propose_with_retries(shard, steps, None, deadline).await?;
         if let Some(previous) = unfinished_previous(reply.refusal.as_ref()) {
             let row = Box::pin(self.read_transaction(previous)).await?;
@@ -397,7 +446,7 @@ impl Transactions {
             }
             reply = self.propose_with_retries(shard, steps, None, with_grace(deadline)).await?;
         }
-        first_step(reply)
+        Ok(reply)
     }
 
     /// Finishes the transaction that precedes the one that a producer is about to begin.

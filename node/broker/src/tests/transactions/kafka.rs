@@ -4,9 +4,10 @@ use bytes::Bytes;
 use kontiki_state::transaction::Step;
 use kontiki_storage::id::{ProducerId, ShardId};
 
-use super::pipeline::{Layout, Pipeline, TOPIC, name_in, pass_seconds};
+use super::pipeline::{Layout, Pipeline, TOPIC, name_in, offset, pass_seconds};
 use super::producer::{Producer, committed, partitions};
 use crate::records::DeleteTarget;
+use crate::tests::commit_counts::commits;
 use crate::tests::log_lines::LogLines;
 use crate::transactions::Decision::{Abort, Commit};
 use crate::transactions::State;
@@ -44,6 +45,33 @@ async fn records_and_offsets_appear_together_at_the_commit() {
         producer.end(decision).await.unwrap();
         assert_eq!(committed(&pipeline).await, values);
         assert_eq!(pipeline.stable_offset().await, (offset, false));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_request_takes_one_commit_on_one_shard() {
+    for (is_kip_890, requests) in [(false, 4), (true, 3)] {
+        let pipeline = Box::pin(Pipeline::start(Layout::OneShard)).await;
+        let (node, group) = (&pipeline.node, &pipeline.group);
+        let (session, name) = (&node.session, &name_in(node, ShardId(1), "app"));
+        let mut id = session.init_transactions(name, None, LONG_MS).await.unwrap();
+        let mut transact = async || {
+            let partitions = vec![(TOPIC.to_owned(), pipeline.partition)];
+            session.add_partitions_to_transaction(name, id, partitions).await.unwrap();
+            if !is_kip_890 {
+                session.add_group_to_transaction(name, id, group).await.unwrap();
+            }
+            let (by, offsets) = (Default::default(), vec![offset()]);
+            let staged =
+                session.commit_transactional_offsets(name, id, is_kip_890, group, by, offsets);
+            assert_eq!(staged.await, Ok(vec![Ok(())]));
+            id = session.end_transaction(name, id, Commit, is_kip_890).await.unwrap();
+            assert_eq!(pipeline.stable_offset().await, (Some(7), false));
+        };
+        // The first transaction also stores the group.
+        Box::pin(transact()).await;
+        assert_eq!(commits(node, Box::pin(transact())).await, requests);
+        assert_eq!(node.state(TOPIC, pipeline.partition).unwrap().log_end_offset.0, 2, "markers");
     }
 }
 

@@ -1,7 +1,8 @@
 //! Coalesces small unencoded writes to a partition into one batch while an earlier write is in
 //! flight.
 //!
-//! A write to an idle partition is proposed immediately; there is no linger time. Writes of
+//! A write to an idle partition is proposed immediately. Later ones wait until the partition is
+//! idle, their batch is full, or [`Router::next_command_at`] allows another command. Writes of
 //! idempotent and transactional producers are never coalesced, because each of their batches has
 //! its own sequence numbers.
 
@@ -28,6 +29,7 @@ pub(crate) struct Batcher(Mutex<HashMap<PartitionId, PartitionBuffer>>);
 struct PartitionBuffer {
     /// Number of this partition's batches in flight.
     in_flight: usize,
+    last_sent: Instant,
     location: PartitionLocation,
     name: PartitionName,
     settings: Settings,
@@ -110,6 +112,7 @@ impl Log {
         let mut buffers = self.batcher.lock();
         let buffer = buffers.entry(partition).or_insert_with(|| PartitionBuffer {
             in_flight: 0,
+            last_sent: Instant::now(),
             location,
             name: name.clone(),
             settings: settings.clone(),
@@ -127,6 +130,11 @@ impl Log {
             || buffer.pending.len() >= options.gather_requests_max
             || buffer.pending.first().is_some_and(|w| w.set.compression != set.compression);
         let flushed = full.then(|| buffer.take());
+        if buffer.pending.is_empty() {
+            // A buffer lasts as long as its partition is busy, and these can change meanwhile.
+            (buffer.location, buffer.settings) = (location, settings);
+            self.flush_when_due(location, buffer.last_sent);
+        }
         let (sender, result) = oneshot::channel();
         let claim = Claim::default();
         let pending = PendingWrite { set, deadline, result: sender, claim: claim.clone() };
@@ -138,6 +146,23 @@ impl Log {
         }
         let (router, shard) = (self.node.router.clone(), location.shard);
         Ok(PartitionWrite::Coalesced(CoalescedWrite { result, claim, router, shard, name }))
+    }
+
+    /// Schedules the batch that follows the one of `last_sent`. If the shard has no room, it
+    /// waits for those in flight.
+    fn flush_when_due(self: &Arc<Self>, location: PartitionLocation, last_sent: Instant) {
+        let Some(due) = self.node.router.next_command_at(location.shard, last_sent, false) else {
+            return;
+        };
+        let log = Arc::clone(self);
+        self.node.spawn("produce batcher", async move {
+            tokio::time::sleep_until(due).await;
+            let mut buffers = log.batcher.lock();
+            let Some(buffer) = buffers.get_mut(&location.partition) else { return };
+            if buffer.last_sent == last_sent && !buffer.pending.is_empty() {
+                log.propose_coalesced(buffer.take());
+            }
+        });
     }
 
     /// Proposes a partition's buffered writes, so that they precede the next write.
@@ -234,7 +259,7 @@ struct CoalescedBatch {
 
 impl PartitionBuffer {
     fn take(&mut self) -> CoalescedBatch {
-        self.bytes = 0;
+        (self.bytes, self.last_sent) = (0, Instant::now());
         self.in_flight += 1;
         CoalescedBatch {
             location: self.location,
