@@ -11,6 +11,9 @@ use crate::mutant::{self, Mutant};
 /// The default HTTP/2 window of a stream to another node, which limits its bytes per round trip.
 pub const PEER_WINDOW_BYTES: u32 = 16 << 20;
 
+/// Below this duration of a commit, batching small writes gains more than overlapping them.
+pub const SHORT_COMMIT: Duration = Duration::from_millis(5);
+
 /// Raft settings of one node. Times are in milliseconds and sizes in bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::options::SHORT_COMMIT;
+
 /// This many entries are proposed without a delay, whatever their size.
 const IMMEDIATE_ENTRIES: usize = 4;
 /// Further small entries are spread over the duration of a commit, so that none waits for more than
@@ -63,7 +65,8 @@ impl Window {
         } else if is_large {
             Some(now)
         } else {
-            Some(self.proposed_at? + INTERVAL_MIN.max(self.latency / ENTRIES_PER_COMMIT))
+            let least = if self.latency_min < SHORT_COMMIT { SHORT_COMMIT } else { INTERVAL_MIN };
+            Some(self.proposed_at? + least.max(self.latency / ENTRIES_PER_COMMIT))
         }
     }
 
@@ -149,6 +152,6 @@ mod tests {
     fn a_full_link_or_a_busy_cpu_keeps_the_window_small() {
         assert_eq!(entries_in_flight(1 << 20, [2_000; 2], 160_000), IMMEDIATE_ENTRIES);
         assert_eq!(entries_in_flight(100, [100; 2], 500), IMMEDIATE_ENTRIES);
-        assert!(entries_in_flight(100, [100; 2], 2_000) <= 7);
+        assert_eq!(entries_in_flight(100, [100; 2], 2_000), IMMEDIATE_ENTRIES);
     }
 }
