@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Up to this rate (8 MB/s), and in bursts of up to this size, any disk has bandwidth to spare.
-const LIGHT_BYTES_PER_US: u128 = 8;
+/// Up to this rate (1 MB/s), and in bursts of up to this size, the cost of copies is negligible.
+const LIGHT_BYTES_PER_US: u128 = 1;
 const BURST_BYTES: u128 = 1 << 20;
 
-/// The assumed speed of journaling (200 MB/s), including its CPU time.
-const COPY_BYTES_PER_US: u128 = 200;
+/// The assumed speed of journaling (64 MB/s), including its CPU time.
+const COPY_BYTES_PER_US: u128 = 64;
 
 /// The duration of a larger sync depends on the disk's bandwidth. Counting it as latency would let
 /// a saturated disk journal ever more.

@@ -149,7 +149,7 @@ async fn stalled_segments_stop_writes_once_the_journal_is_full() {
     disk.faults().set_stalled(Device::Payloads, true);
     for _ in 0..34 {
         let _ = timeout(10 * SYNC, submit(&node, 1_000_000)).await;
-        sleep(30 * SYNC).await;
+        sleep(Duration::from_secs(1)).await;
     }
     assert_eq!(copies(&disk), 33);
     assert!(!node.0.syncs.is_idle(), "the last commit waits for the segments");

@@ -25,7 +25,8 @@ pub async fn large_writes_survive_the_loss_of_unsynced_segments(disk: &SlowDisk)
     let ledger = Arc::new(Ledger::new());
     for (id, value_bytes) in (1..).zip([100, 3_000, 8_000, 64_000, 256_000]) {
         // Without the pause, the writes could count as bulk.
-        let (pause, defaults) = (Duration::from_millis(50), WriterOptions::new(TOPIC, 0, id));
+        let (pause, defaults) =
+            (Duration::from_micros(value_bytes as u64), WriterOptions::new(TOPIC, 0, id));
         let options = WriterOptions { batch_records: 1, value_bytes, pause, ..defaults };
         let mut writer = Writer::start(cluster.addresses(), Arc::clone(&ledger), options);
         writer.wait_for_progress(5).await;
