@@ -66,6 +66,8 @@ async fn small_writes_share_batches_without_waiting_for_the_previous_commit() {
     let node = &node().await;
     node.create("t", 1, Overrides::default()).await;
     node.disk.faults().set_sync_delay(Device::Rows, SYNC);
+    // The router must forget the short commits of the setup.
+    sleep(SYNC * 30).await;
     let writes = (0..30).map(|number| async move {
         sleep(SYNC / 10 * (number / 10)).await;
         node.produce("t", 0, vec![record(b"v")]).await.unwrap();
