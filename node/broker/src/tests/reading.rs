@@ -218,6 +218,11 @@ async fn a_damaged_payload_in_the_replayed_log_fails_only_its_reads() {
     // The crash loses the unsynced state but keeps the Raft log.
     let disk = node.disk.clone();
     disk.faults().crash(CrashRetention::SYNCED);
+    // An intact journaled copy would restore the payload.
+    let copies = key::journaled_payloads(0..u64::MAX);
+    for row in disk.faults().row_keys(Family::Log).iter().filter(|row| copies.contains(row)) {
+        disk.faults().corrupt_row(Family::Log, row);
+    }
     let node = node_on(disk, Options::default()).await;
     let leads = || node.broker.node().raft.shard(location.shard).is_some_and(|it| it.role().ready);
     eventually("the replica leads", leads).await;
