@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{self, MaybeDone};
-use kontiki_raft::{Applied, Pending, ProposeError};
+use kontiki_raft::{Applied, Pending, ProposeError, SHORT_COMMIT};
 use kontiki_shards::{Error, Router};
 use kontiki_state::queue::{Grant, QueueState, Reply};
 use kontiki_state::shard::{self, decode_outcome};
@@ -82,7 +82,10 @@ impl InFlight {
 
     /// Returns until when receives from a backlog are collected for the next command.
     pub(super) fn gathers_until(&self) -> Option<Instant> {
-        let until = self.leases.back()?.submitted_at + Router::command_interval(self.leases.len());
+        // A short commit is mostly CPU time, which a further command would only add to.
+        let least = if self.commit_time < SHORT_COMMIT { SHORT_COMMIT } else { Duration::ZERO };
+        let interval = Router::command_interval(self.leases.len()).max(least);
+        let until = self.leases.back()?.submitted_at + interval;
         (until > Instant::now()).then_some(until)
     }
 
