@@ -121,6 +121,8 @@ def found_in(directory: Path, marks: dict[str, str]) -> set[str]:
 def check(folder: Path, is_encrypted: bool) -> None:
     data, backups = folder / "data/node-1", folder / "backups"
     flags = ["--set=storage.free_bytes_min=0", "--set=segments.preallocate=false"]
+    # On a slow machine, an erasure pass would move the first marks into compressed files.
+    flags.append("--set=raft.erasure_deadline_ms=0")
     key = [f"--key-file={folder}/data/master.key"] if is_encrypted else []
     with DevCluster(folder, *flags, *["--encrypt"] * is_encrypted, nodes=1) as node:
         environment = node.client_environment() | {"KONTIKI_BIN": KONTIKI}
