@@ -171,6 +171,7 @@ nav:
           - reference/encryption.md
           - reference/console.md
           - reference/diagnose.md
+          - reference/discards.md
           - reference/cli.md
           - reference/apply.md
           - reference/links.md

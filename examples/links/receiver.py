@@ -19,7 +19,7 @@ class Handler(BaseHTTPRequestHandler):
         try:
             message = webhook.verify(body, dict(self.headers))
         except WebhookVerificationError:
-            # The link pauses, and keeps the message.
+            # The link keeps the message, and retries it.
             return self.send_error(401)
         except ValueError:
             # The message is not JSON, so it becomes a dead letter.

@@ -23,14 +23,21 @@ class Handler(BaseHTTPRequestHandler):
             return self.send_error(401)
         except ValueError:
             message = None
+        if self.headers.get("kontiki-source-tombstone"):
+            return self.respond(b"", {"kontiki-output-tombstone": "true"})
         if not isinstance(message, dict):
             # It cannot be redacted, so it becomes a dead letter.
             return self.send_error(422)
         if field in message:
             message[field] = "[redacted]"
-        output = json.dumps(message).encode()
+        self.respond(json.dumps(message).encode(), {"content-type": "application/json"})
+
+    def respond(self, output: bytes, headers: dict[str, str]) -> None:
         self.send_response(200)
-        self.send_header("content-type", "application/json")
+        for name, value in headers.items():
+            self.send_header(name, value)
+        if timestamp := self.headers.get("kontiki-source-timestamp"):
+            self.send_header("kontiki-output-timestamp", timestamp)
         self.send_header("content-length", str(len(output)))
         self.end_headers()
         self.wfile.write(output)

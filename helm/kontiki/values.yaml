@@ -221,7 +221,8 @@ apply:
   file: ""
   # Instead of `file`: an existing ConfigMap with definitions.toml and the schema files it names.
   configMapName: ""
-  # Whether to delete the objects that the file does not define, including those of clients.
+  # Whether to delete the objects that the file does not define. Unless the file names an owner,
+  # these include those of clients.
   prune: false
   # With `prune`: delete only names with this prefix, and only these kinds, such as [binding, rule].
   prefix: ""

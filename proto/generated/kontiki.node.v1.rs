@@ -1003,6 +1003,8 @@ pub struct ActivityPart {
     /// Whether a shard that the node leads coordinates an unfinished transaction.
     #[prost(bool, tag = "9")]
     pub has_transactions: bool,
+    #[prost(message, repeated, tag = "10")]
+    pub discards: ::prost::alloc::vec::Vec<activity_part::Discard>,
 }
 /// Nested message and enum types in `ActivityPart`.
 pub mod activity_part {
@@ -1040,6 +1042,9 @@ pub mod activity_part {
         /// Whether some offsets may be markers, aborted records or gaps. Not set by earlier releases.
         #[prost(bool, tag = "7")]
         pub is_sparse: bool,
+        /// The offset after the last record that retention has deleted. Not set by earlier releases.
+        #[prost(uint64, tag = "8")]
+        pub expired_to: u64,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Queue {
@@ -1184,6 +1189,18 @@ pub mod activity_part {
         /// Time at which the oldest unconsumed record was stored, in milliseconds since 1970; 0 if none.
         #[prost(int64, tag = "3")]
         pub oldest_ms: i64,
+    }
+    /// Messages that have recently failed to reach their readers, as seen by the node.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Discard {
+        /// The name of a `kontiki_shards::discards::Reason`.
+        #[prost(string, tag = "1")]
+        pub reason: ::prost::alloc::string::String,
+        /// The name of the object, whose type depends on the reason.
+        #[prost(string, tag = "2")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "3")]
+        pub count: u64,
     }
 }
 /// Selects and sorts client connections. An empty text matches every connection.

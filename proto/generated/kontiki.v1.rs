@@ -4830,8 +4830,8 @@ pub struct ReleaseRequest {
     /// the last text is stored in its kontiki.dlq.error header.
     #[prost(string, tag = "6")]
     pub error: ::prost::alloc::string::String,
-    /// Do not count this delivery, because processing never started. Cannot be combined with `failed`
-    /// or `delay_ms`.
+    /// Do not count this delivery, because processing never started or was interrupted. Cannot be
+    /// combined with `failed`. Older nodes also refuse it with `delay_ms`.
     #[prost(bool, tag = "7")]
     pub unattempted: bool,
 }
@@ -7163,6 +7163,10 @@ pub struct FeedPartition {
     /// Older nodes omit it.
     #[prost(uint64, optional, tag = "6")]
     pub lag: ::core::option::Option<u64>,
+    /// Number of records that retention has deleted before the feed copied them, since its creation.
+    /// It counts offsets, so it includes records that would not have matched.
+    #[prost(uint64, tag = "7")]
+    pub missed: u64,
 }
 /// Generated client implementations.
 pub mod feeds_client {
@@ -14063,7 +14067,8 @@ pub struct Finding {
     pub kind: ::prost::alloc::string::String,
     #[prost(enumeration = "Severity", tag = "2")]
     pub severity: i32,
-    /// The object's type, as in DiagnoseRequest, and its name. For a transaction, this is its id.
+    /// The object's type and its name. The type is "topic", "exchange", or one of those in
+    /// DiagnoseRequest. For a transaction, the name is its id.
     #[prost(string, tag = "3")]
     pub object: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]

@@ -185,7 +185,7 @@ def check_responses(folder):
         create_queue(cluster, "in", "attempts_max=2")
         cluster.command("queue", "create", "out")
         keys = {"queue": '"in"', "output_queue": '"out"', "output_bytes_max": 100}
-        text = endpoint.table("token-in-url", timeout='"1s"', **keys)
+        text = endpoint.table("token-in-url", timeout='"1s"', outage_max='"0s"', **keys)
         rejected, failed = ["400", "413", "422"], ["500", "large", "truncated", "slow"]
         send(cluster, "in", [*rejected, *failed, "200", "fits"])
         with Link(folder, text, cluster).run() as link:
@@ -232,7 +232,7 @@ def check_outage(folder):
 
 
 def check_long_outage(folder):
-    """Trap 3: refused connections use no attempt, and timeouts only those of probes."""
+    """Trap 3: refused connections and timeouts use no attempt."""
     recovered, bodies = threading.Event(), [str(n) for n in range(500)]
     silent = Endpoint(folder, lambda *_: recovered.wait() and 204)
     down = Endpoint(folder, lambda *_: 204)
@@ -252,10 +252,9 @@ def check_long_outage(folder):
                 link.await_idle("silent")
         equal((count(cluster, "down.dead"), len(down.requests)), (0, len(bodies)))
         equal(len(set(silent.bodies("silent"))), len(bodies))
-        lost = count(cluster, "silent.dead")
+        equal(count(cluster, "silent.dead"), 0)
         # Eight requests open the breaker, whose pause reaches 15 s after six probes.
-        assert 0 < lost <= probes <= 8 + 6 + OUTAGE_SECONDS / 15, (lost, probes)
-        print(f"  {OUTAGE_SECONDS} s of timeouts used {lost} attempts")
+        assert 0 < probes <= 8 + 6 + OUTAGE_SECONDS / 15, probes
 
 
 def check_poison(folder):
@@ -269,13 +268,13 @@ def check_poison(folder):
         Endpoint(folder, respond) as endpoint,
     ):
         create_queue(cluster, "errors")
-        create_queue(cluster, "missing", "attempts_max=2")
+        create_queue(cluster, "missing", "attempts_max=1")
         send(cluster, "errors", [f"error-{n}" for n in range(7)])
         send(cluster, "missing", ["missing"])
         text = "".join(endpoint.table(it, queue=f'"{it}"') for it in ("errors", "missing"))
         with Link(folder, text, cluster).run() as link:
-            for name in "errors", "missing":
-                link.await_problem("paused", name)
+            for name, problem in ("errors", "paused"), ("missing", "HTTP status 404"):
+                link.await_problem(problem, name)
                 send(cluster, name, [str(n) for n in range(50)])
             until("the good messages", lambda: count(cluster, "errors") == 7)
             until("a dead letter", lambda: count(cluster, "missing.dead") == 1)
@@ -314,7 +313,7 @@ def check_invalid_outputs(folder):
             link.await_problem("paused: the output was refused")
             outputs[0] = b"small"
             link.await_idle()
-        assert count(cluster, "out") > 170
+        equal(count(cluster, "out"), 200)
 
 
 def check_slow_endpoint(folder):
@@ -377,3 +376,39 @@ def check_security(folder):
                 link.await_idle("good")
         [(_, headers, _)] = endpoint.requests
         equal(headers["authorization"], "Bearer abc")
+
+
+def check_unknown_topic(folder):
+    endpoint = Endpoint(folder, None)
+    with Cluster(folder / "cluster", 1) as cluster:
+        link = Link(folder, endpoint.table("a", topic='"orders.*"'), cluster)
+        assert "matches no topic" in link.command("run", "--dry-run")
+        with Link(folder, endpoint.table("a", topic='"orders"'), cluster).run() as link:
+            link.refuses("matches no topic", "run", "--dry-run")
+            link.await_problem("orders matches no topic")
+            cluster.command("topic", "create", "orders")
+            link.command("run", "--dry-run")
+            link.await_idle()
+
+
+def check_retention(folder):
+    """The status reports lost records until the operator acknowledges them."""
+    endpoint = Endpoint(folder, lambda *_: 204)
+    text = endpoint.table("a", topic='"in"', **{"from": '"earliest"'})
+    with Cluster(folder / "cluster", 1) as cluster:
+        cluster.command("topic", "create", "in", "--partitions=1")
+        with Link(folder, text, cluster).run() as link:
+            link.await_idle()
+            cluster.command("queue", "alter", "link.a", "--set=length_max=10")
+            cluster.command("produce", "in", data="x\n" * 100)
+            link.await_problem("connection failed")
+            cluster.command("topic", "alter", "in", "--set=retention_ms=1s")
+            link.await_problem("retention deleted")
+            with endpoint:
+                until("an empty backlog", lambda: link.status()["backlog"] == 0)
+            missed = 100 - len(endpoint.requests)
+            link.restart()
+            link.await_problem(f"retention deleted {missed} records")
+            link.file.write_text(f"{text}allow_missed = {missed}\n")
+            link.restart()
+            link.await_idle()

@@ -69,6 +69,8 @@ def settle(world: World) -> None:
         feeds.await_feed(world, feed)
     for queue in world.queues.values():
         queue_readers.check_queue(world, queue)
+    for feed in world.feeds.values():
+        feeds.check_balance(world, feed)
 
 
 def check_everything(world: World) -> None:

@@ -1,5 +1,6 @@
 """The expected contents of a queue, as docs/reference/queues.md defines them."""
 
+from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
@@ -44,6 +45,12 @@ class Queue:
     messages: list[Message] = field(default_factory=list)
     deduplicated: set[tuple[object, ...]] = field(default_factory=set)
     sns_topic: str | None = None
+    # The messages that have left, by the total that counts them.
+    totals: Counter[str] = field(default_factory=Counter)
+
+    def remove(self, message: Message, total: str) -> None:
+        self.messages.remove(message)
+        self.totals[total] += 1
 
     def has(self, setting: str) -> bool:
         return self.settings[setting] == "true"
@@ -107,9 +114,10 @@ class Queue:
                 self.dead_letter(message, "maxlen")
             return False
         for head in displaced:
-            self.messages.remove(head)
             if overflow == "dead-letter-head":
                 self.dead_letter(head, "maxlen")
+            else:
+                self.remove(head, "dropped")
         if identity is not None:
             self.deduplicated.add(identity)
         message.is_tracked = self.settings["track_ms"] != "0"
@@ -117,9 +125,12 @@ class Queue:
         return True
 
     def dead_letter(self, message: Message, reason: str) -> None:
-        if message in self.messages:
-            self.messages.remove(message)
         routes = self.settings["dead_letter"] or self.settings["dead_letter_exchange"]
+        if message in self.messages:
+            self.remove(message, "moved" if routes else "dropped")
+        elif routes:
+            # A refused message passes through the queue.
+            self.totals["moved"] += 1
         if routes and self.dead_letters:
             source = f"dead letter {message.payload.id}"
             moved = Message(message.payload, message.label, source, message.group)
@@ -149,16 +160,18 @@ class Queue:
         if action == "fail" and message.failures is not None:
             message.failures += 1
         if action == "acknowledge":
-            self.messages.remove(message)
+            self.remove(message, "acknowledged")
         elif action == "reject":
             self.dead_letter(message, "rejected")
         elif self.is_exhausted(message):
             self.dead_letter(message, "delivery_limit")
 
     def purge(self) -> None:
+        before = len(self.messages)
         self.messages = self.having("leased")
         if self.settings["purge_scope"] == "all":
             self.messages, self.deduplicated = [], set()
+        self.totals["purged"] += before - len(self.messages)
 
 
 def is_valid(settings: Settings) -> bool:

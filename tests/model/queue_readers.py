@@ -104,10 +104,16 @@ def check_queue(world: World, model: Queue) -> None:
         pairs = pair_up(model, peek(world, model.name))
         for message, peeked in pairs:
             check_message(model, message, peeked)
-        info = world.clients.native.describe_queue(model.name)
+        request = queue_pb2.DescribeQueueRequest(queue=model.name)
+        info = world.clients.call("Queue/DescribeQueue", request, queue_pb2.DescribeQueueResponse)
         for state in ("available", "leased", "scheduled"):
             count = sum(message.state == state for message, _ in pairs)
             equal("depth", f"{state} in {model.name}", getattr(info, state), count)
+        for total in ("acknowledged", "moved", "dropped", "purged"):
+            counted = getattr(info, f"{total}_total")
+            equal("balance", f"{total} in {model.name}", counted, model.totals[total])
+        accepted = len(pairs) + model.totals.total()
+        equal("balance", f"sent to {model.name}", info.sent_total, accepted)
         return pairs
 
     pairs = world.eventually(compare)

@@ -290,7 +290,8 @@ def purge(world: World, queue: str) -> None:
 def delete_message(world: World, queue: str, index: int) -> None:
     model = get_queue(world, queue)
     if model.messages:
-        message = model.messages.pop(index % len(model.messages))
+        message = model.messages[index % len(model.messages)]
+        model.remove(message, "purged")
         request = inspection_pb2.DeleteMessagesRequest(
             queue=model.name, message_ids=[message.id or ""]
         )
@@ -329,6 +330,6 @@ def redrive(world: World, to: str | None, label: str | None) -> None:
         return
     world.cluster.command(*arguments)
     for it, target in moves:
-        source.messages.remove(it)
+        source.remove(it, "moved")
         copy = Message(it.payload, it.label, f"redrive {it.group}", it.group)
         target.messages.append(copy)

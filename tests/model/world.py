@@ -1,5 +1,6 @@
 """The state of one run: the model, and the clients that act on the real cluster."""
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
@@ -10,7 +11,7 @@ from clients import Clients
 from cluster import Cluster
 from event_model import Store
 from exchange_model import Exchange
-from queue_model import Queue
+from queue_model import Message, Queue
 from topic_model import Topic
 
 T = TypeVar("T")
@@ -23,6 +24,12 @@ class Feed:
     queue: str
     # The next offset to copy from each partition.
     offsets: dict[int, int] = field(default_factory=dict)
+    # Records below these offsets may have expired before the feed was created.
+    starts: dict[int, int] = field(default_factory=dict)
+    # The new messages that only retention can have withheld, with their partitions.
+    at_risk: list[tuple[int, Message]] = field(default_factory=list)
+    # The number of such messages that have not arrived, by partition.
+    missed: Counter[int] = field(default_factory=Counter)
 
 
 class World:
@@ -58,7 +65,7 @@ class World:
         for key, feed in list(self.feeds.items()):
             if feed.source == name and name in self.topics:
                 # The feed reads a new topic of that name from its first record.
-                feed.offsets.clear()
+                self.feeds[key] = Feed(feed.name, feed.source, feed.queue)
             elif name in (feed.source, feed.queue):
                 self.clients.native.delete_feed(self.feeds.pop(key).name)
 

@@ -6,6 +6,7 @@ command line.
 
 import json
 import re
+import subprocess
 import tempfile
 import urllib.request
 from pathlib import Path
@@ -46,8 +47,8 @@ class Cluster:
             aws_secret_access_key="test",
         )
 
-    def run(self, line: str, text: str = "", status: int = 0) -> str:
-        done = self.node.run(*line.split(), data=text)
+    def run(self, line: str, text: str = "", status: int = 0, **env: str) -> str:
+        done = self.node.run(*line.split(), data=text, env=env)
         assert done.returncode == status, done.stdout + done.stderr
         return done.stdout + (done.stderr if status else "")
 
@@ -181,6 +182,7 @@ def edit(it: Cluster, file: str) -> None:
     it.run("apply - --allow-data-loss", shorter)
     assert "deleted 0" in it.run("apply -", file)
     it.run("apply - --prune --allow-data-loss", "# nothing", status=2)
+    it.run("apply - --allow-data-loss", 'owner = "shop"', status=2)
     it.run("apply - --prune", file, status=4)
     assert "deleted 1" in it.run("apply - --prune --allow-data-loss", file)
     assert it.run("export") == file
@@ -190,6 +192,34 @@ def edit(it: Cluster, file: str) -> None:
     it.run("apply - --allow-data-loss", longer)
     wait_until(lambda: "length_max = 900" in it.run("export --kind queue"), "the policy", 120, 0.5)
     assert json.loads(it.run("apply - --output json", longer)) == {"changes": []}
+
+
+def confirm(it: Cluster, profiles: Path) -> None:
+    """A profile demands confirmation for the same changes as in other commands."""
+    profiles.write_text(f'[profiles.prod]\nbootstrap = ["{it.at["client"]}"]\nconfirm = true\n')
+    env = {"KONTIKI_PROFILES_FILE": str(profiles)}
+    topic = '[[topic]]\nname = "keys"\npartitions = '
+    rule = '[[rule]]\nwho = "eve"\ndeny = ["read"]\nkind = "topic"\nname = "keys"'
+    it.run("apply - --profile prod", topic + "1", 0, **env)
+    for text, effect in (topic + "2", "partitions of keys"), (rule, "revokes access"):
+        assert effect in it.run("apply - --profile prod", text, 4, **env)
+        it.run("apply - --profile prod --yes", text, 0, **env)
+
+
+def plan_in_bounded_memory(it: Cluster) -> None:
+    """Plans a file at the limits, and refuses a larger one, within 512 MiB."""
+    binding = '[[binding]]\nexchange = "amq.direct"\nqueue = "none"\nkey = "{:0>250}"\n'
+    script = 'ulimit -d 524288; exec "$0" apply - --dry-run'
+    for count, expected in (100_000, "does not exist"), (110_000, "split it"):
+        done = subprocess.run(
+            ["sh", "-c", script, it.node.binary],
+            env=it.node.client_environment(None),
+            input="".join(map(binding.format, range(count))),
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 2 and expected in done.stderr, done.stderr[-1000:]
 
 
 def blocks(language: str) -> list[str]:
@@ -214,4 +244,6 @@ with tempfile.TemporaryDirectory() as two, DevCluster(Path(two), *FLAGS, nodes=1
         assert original and original == copy, (original, copy)
     use(cluster, exported)
     edit(cluster, exported)
+    confirm(cluster, Path(two) / "profiles.toml")
+    plan_in_bounded_memory(cluster)
     del cluster

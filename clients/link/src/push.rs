@@ -3,16 +3,20 @@
 //! * `config`: the table `[push.NAME]`
 //! * `dispatch`: receives messages and starts their requests
 //! * `endpoint`: builds and signs a request, and classifies its response
-//! * `breaker`: pauses the link while the endpoint or the output fails
+//! * `headers`: the request headers that describe a message
+//! * `output`: converts a response to an output
+//! * `breaker`: decides whether a failure counts against its message, and pauses the link
 //! * `settle`: acknowledges messages, together with their outputs
 
 mod breaker;
 mod config;
 mod dispatch;
 mod endpoint;
+mod headers;
+mod output;
 mod settle;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -31,6 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const PAUSED: &str = "paused";
 const DELIVERY: &str = "delivery";
 const SETTLE: &str = "settle";
+const NO_TOPIC: &str = "matches no topic: create one, or correct the key `topic`";
 /// The settings of a feed's queue, besides its dead-letter queue. A full queue pauses the feed, so
 /// the backlog stays in the topic.
 const FEED_QUEUE_SETTINGS: [(&str, &str); 6] = [
@@ -50,6 +55,7 @@ pub(crate) struct Push {
     endpoint: Endpoint,
     concurrency: usize,
     rate: Option<RateLimit>,
+    outage_max: Duration,
     allows_drop: bool,
     pub behind_max: Duration,
 }
@@ -59,7 +65,30 @@ struct Feed {
     pattern: String,
     is_from_earliest: bool,
     is_ordered: bool,
+    /// The number of missed records that the operator has acknowledged.
+    allowed_missed: u64,
     progress: Mutex<FeedProgress>,
+}
+
+impl Feed {
+    /// Whether the topics may be yet to come, so that their absence is no error.
+    fn has_wildcard(&self) -> bool {
+        self.pattern.contains(['*', '>'])
+    }
+
+    /// Fails if the link has no topic, or if it has lost records.
+    fn check(&self, partitions: &[v1::FeedPartition]) -> Result<(), String> {
+        if partitions.is_empty() && !self.has_wildcard() {
+            return Err(format!("{} {NO_TOPIC}", self.pattern));
+        }
+        match partitions.iter().map(|it| it.missed).sum::<u64>() {
+            missed if missed <= self.allowed_missed => Ok(()),
+            missed => Err(format!(
+                "retention deleted {missed} records before they were posted: raise the topic's \
+                 retention, and set allow_missed = {missed} to acknowledge the loss"
+            )),
+        }
+    }
 }
 
 /// Measures a feed's delay without the records' timestamps, which their producers choose.
@@ -101,6 +130,7 @@ enum Output {
 struct Queues {
     is_fifo: bool,
     is_output_fifo: bool,
+    is_output_compacted: bool,
 }
 
 impl Push {
@@ -145,21 +175,38 @@ impl Push {
             )));
         }
         let is_fifo = settings.get("fifo").is_some_and(|value| value == "true");
-        Ok(Queues { is_fifo, is_output_fifo: self.check_output().await? })
+        let output = self.output_settings().await?;
+        let has = |name: &str, word: &str| output.get(name).is_some_and(|it| it.contains(word));
+        let is_output_compacted = has("cleanup_policy", "compact");
+        Ok(Queues { is_fifo, is_output_fifo: has("fifo", "true"), is_output_compacted })
     }
 
-    /// Checks that the output exists, and returns whether it is a FIFO queue.
-    async fn check_output(&self) -> Result<bool, Error> {
-        match &self.output {
-            Some(Output::Queue(queue)) => {
-                Ok(self.describe(queue).await?.settings.get("fifo").is_some_and(|it| it == "true"))
-            }
+    /// Returns the settings of the output, and fails if it does not exist.
+    async fn output_settings(&self) -> Result<HashMap<String, String>, Error> {
+        Ok(match &self.output {
+            Some(Output::Queue(queue)) => self.describe(queue).await?.settings,
             Some(Output::Topic(topic)) => {
                 let request = v1::DescribeTopicRequest { topic: topic.clone() };
-                self.client.admin().describe_topic(request).await?;
-                Ok(false)
+                self.client.admin().describe_topic(request).await?.settings
             }
-            None => Ok(false),
+            None => HashMap::new(),
+        })
+    }
+
+    async fn has_topic(&self, feed: &Feed) -> Result<bool, Error> {
+        let prefix = feed.pattern.split(['*', '>']).next().unwrap_or_default().to_owned();
+        let mut request = v1::ListTopicsRequest { prefix, ..Default::default() };
+        loop {
+            let mut page = self.client.admin().list_topics(request.clone()).await?;
+            if page
+                .topics
+                .iter()
+                .any(|it| !it.is_queue && config::may_match(&feed.pattern, &it.topic))
+            {
+                return Ok(true);
+            }
+            let Some(last) = page.topics.pop().filter(|_| page.more) else { return Ok(false) };
+            request.after = last.topic;
         }
     }
 
@@ -207,6 +254,7 @@ impl Push {
             request.subscription.clone_from(&self.queue);
             let started_ms = now_ms();
             partitions = self.client.admin().describe_feed(request).await?.partitions;
+            monitor.report("topic", feed.check(&partitions));
             let mut progress = feed.progress.lock().unwrap_or_else(PoisonError::into_inner);
             caught_up_ms = progress.update(started_ms, &partitions);
         }
@@ -222,7 +270,7 @@ impl Push {
         monitor.report("feed", paused.map_or(Ok(()), Err));
         // Nothing is left with which a success could end these problems.
         monitor.clear(|subject| backlog == 0 && [PAUSED, DELIVERY, SETTLE].contains(&subject));
-        if queue.available > 0 || monitor.has_problem(PAUSED) {
+        if queue.available > 0 || monitor.has_problem(PAUSED) || monitor.has_problem(DELIVERY) {
             caught_up_ms = caught_up_ms.min(Some(queue.oldest_ms).filter(|time_ms| *time_ms > 0));
         }
         if let Some(time_ms) = caught_up_ms.max(monitor.caught_up_ms()) {
@@ -234,8 +282,14 @@ impl Push {
     pub(crate) async fn dry_run(&self) -> Result<Vec<Finding>, Error> {
         let (subject, detail) = match &self.feed {
             Some(feed) => {
-                self.check_output().await?;
-                (format!("topic {}", feed.pattern), format!("through the queue {}", self.queue))
+                self.output_settings().await?;
+                let subject = format!("topic {}", feed.pattern);
+                if !self.has_topic(feed).await? {
+                    let outcome =
+                        if feed.has_wildcard() { Outcome::Warning } else { Outcome::Blocked };
+                    return Ok(vec![Finding::new(subject, outcome, format!("it {NO_TOPIC}"))]);
+                }
+                (subject, format!("through the queue {}", self.queue))
             }
             None => {
                 Box::pin(self.prepare(false)).await?;

@@ -121,6 +121,15 @@ panels:
     queries:
       "{{queue}}": 'topk(10, max by (queue) (rate(kontiki_broker_queue_messages_dropped_total{@}[@])))'
     runbook: dead-letters
+  - title: Discards by reason
+    unit: mps
+    about: >-
+      Messages that queues dropped or refused, and records that readers missed because of retention or a
+      failing filter. Should be 0. `kontiki diagnose` names the objects.
+    queries:
+      "dropped: {{reason}}": 'sum by (reason) (max by (queue, reason) (rate(kontiki_broker_queue_discards_total{@}[@])))'
+      "{{reason}}": 'sum by (reason) (rate(kontiki_broker_discards_total{@}[@]))'
+    runbook: dead-letters
   - title: Redrives
     unit: mps
     about: >-

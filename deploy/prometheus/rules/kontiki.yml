@@ -323,7 +323,7 @@ groups:
               and kontiki_broker_queue_available > kontiki_broker_queue_scheduled
           )
             or max without (instance, pod, name, kind) (label_replace(
-              max_over_time(kontiki_broker_finding{kind=~"stalled|failing|poison|hung_consumer|breaker|queue_behind"}[3m]),
+              max_over_time(kontiki_broker_finding{kind=~"stalled|failing|poison|hung_consumer|breaker|queue_behind|full"}[3m]),
               "queue", "$1", "name", "(.+)"
             )) * 0
         for: 15m
@@ -352,7 +352,8 @@ groups:
           runbook_url: docs/runbooks/waiting-messages.md
 
       # Fires only if dead-lettering continues or is blocked for more than 15 minutes, not for a single message.
-      # Dropped messages are lost, so any drop fires it, with the label kind="dropping".
+      # Dropped messages are lost, so any drop fires it, with the label kind="dropping". So do records that a reader
+      # has missed, with the kind of their finding.
       - alert: KontikiDeadLetters
         expr: |
           sum without (instance, pod) (increase(kontiki_broker_queue_dead_letters_total[15m])) > 0
@@ -365,11 +366,15 @@ groups:
               max_over_time(kontiki_broker_finding{kind="dropping"}[30m]),
               "queue", "$1", "name", "(.+)"
             ))
+            or max without (instance, pod) (max_over_time(
+              kontiki_broker_finding{kind=~"group_missed|subscription_missed|subscription_filter|binding_filter|policy_denied|overtaken"}[30m]
+            ))
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ if $labels.kind }}Queue {{ $labels.queue }} has dropped {{ $value }} messages{{ else -}}
+            {{ if $labels.name }}{{ $value }} records of {{ $labels.name }} have not reached a reader: {{ $labels.kind }}{{ else if $labels.kind -}}
+            Queue {{ $labels.queue }} has dropped {{ $value }} messages{{ else -}}
             Messages in queue {{ $labels.queue }} are being dead-lettered continuously, or wait for their target{{ end }}
           runbook_url: docs/runbooks/dead-letters.md
 

@@ -42,3 +42,30 @@ tests:
             exp_annotations:
               summary: Group billing is behind
               runbook_url: docs/runbooks/consumers-behind.md
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_broker_finding{instance="a", kind="group_missed", name="billing"}', values: 100x15 stale}
+      - {series: 'kontiki_broker_finding{instance="b", kind="group_missed", name="billing"}', values: 100x15 stale}
+      - {series: 'kontiki_broker_finding{instance="a", kind="subscription_filter", name="large"}', values: 7x15 stale}
+      - {series: 'kontiki_broker_finding{instance="a", kind="full", name="jobs"}', values: 73x20}
+      - {series: 'kontiki_broker_finding{instance="a", kind="full", name="brief"}', values: 1x2 stale}
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: KontikiDeadLetters
+        exp_alerts:
+          - exp_labels: {severity: warning, name: billing, kind: group_missed}
+            exp_annotations:
+              summary: '100 records of billing have not reached a reader: group_missed'
+              runbook_url: docs/runbooks/dead-letters.md
+          - exp_labels: {severity: warning, name: large, kind: subscription_filter}
+            exp_annotations:
+              summary: '7 records of large have not reached a reader: subscription_filter'
+              runbook_url: docs/runbooks/dead-letters.md
+      - {eval_time: 50m, alertname: KontikiDeadLetters, exp_alerts: []}
+      - eval_time: 16m
+        alertname: KontikiQueueOld
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: jobs}
+            exp_annotations:
+              summary: The consumers of queue jobs hang, fail or fall behind
+              runbook_url: docs/runbooks/waiting-messages.md

@@ -4,6 +4,7 @@
 //! * `groups`: the lag of consumer groups
 //! * [`history`]: a day of these statistics
 //! * `local`: one node's report
+//! * `missed`: the records that retention deletes before groups have read them
 //! * `progress`: for how long groups have not advanced
 //! * `sample`: the reports of all nodes at one point in time
 //! * `sampler`: takes samples, but only while clients request statistics
@@ -15,15 +16,17 @@ mod dead_letters;
 mod groups;
 pub mod history;
 mod local;
+mod missed;
 mod progress;
 mod sample;
 mod sampler;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, PoisonError};
 
 use kontiki_queues::{BreakerState, Outcomes, QueueSettings};
 use kontiki_shards::NameFilter;
+use kontiki_shards::discards::Reason;
 use kontiki_state::catalog::{Catalog, Cluster, Topic};
 use kontiki_transactions::inspection::Oldest;
 use tokio::time::Instant;
@@ -153,6 +156,8 @@ pub struct Activity {
     pub(crate) sampled_at: Option<Instant>,
     /// The oldest unfinished transactions.
     pub(crate) transactions: Oldest,
+    /// The recent discards of the objects that still exist, by reason and name.
+    pub(crate) discards: BTreeMap<(Reason, String), u64>,
 }
 
 /// Cluster statistics, limited to the objects that a client is allowed to see.
@@ -161,6 +166,7 @@ pub struct VisibleActivity {
     pub(crate) all: Arc<Activity>,
     pub(crate) topics: NameFilter,
     pub(crate) queues: NameFilter,
+    pub(crate) exchanges: NameFilter,
     pub(crate) subscriptions: NameFilter,
     /// The subscriptions whose pattern is the name of a hidden topic, without that name.
     pub(crate) redacted_subscriptions: HashMap<String, SubscriptionActivity>,
@@ -172,13 +178,14 @@ pub struct VisibleActivity {
 
 impl VisibleActivity {
     fn unrestricted(all: Arc<Activity>) -> Self {
-        let [topics, queues, subscriptions, groups, transactions] =
-            [(); 5].map(|()| NameFilter::all());
+        let [topics, queues, exchanges, subscriptions, groups, transactions] =
+            [(); 6].map(|()| NameFilter::all());
         let (redacted_subscriptions, redacted) = Default::default();
         Self {
             all,
             topics,
             queues,
+            exchanges,
             subscriptions,
             redacted_subscriptions,
             groups,
@@ -250,14 +257,31 @@ impl VisibleActivity {
     }
 }
 
+/// Returns the discards in a sample, without those of deleted objects.
+fn discards(services: &Services, sample: &Sample) -> BTreeMap<(Reason, String), u64> {
+    let (mut all, catalog) = (sample.discards(), &services.node.catalog);
+    all.retain(|(reason, name), _| match reason {
+        Reason::BindingFilter => services.queues.exchange_info(name).is_ok(),
+        Reason::Overtaken | Reason::QueueFull | Reason::PolicyDenied => {
+            catalog.read(|it| it.topic_named(name).is_some())
+        }
+        Reason::SubscriptionMissed | Reason::SubscriptionFilter => {
+            catalog.read(|it| it.subscription_named(name).is_some())
+        }
+        Reason::GroupMissed | Reason::FeedSkipped => false,
+    });
+    all
+}
+
 impl Activity {
     /// Builds the statistics from the nodes' counters in `now`, and adds names from the catalog.
     /// Rates are computed from the change since `before`.
     fn from_sample(services: &Services, now: &Sample, before: Option<&Sample>) -> Self {
         let (time_ms, unresponsive) = (services.node.time_ms(), now.unresponsive.clone());
         let (sampled_at, transactions) = (Some(now.at), now.transactions.clone());
+        let discards = discards(services, now);
         let mut activity =
-            Self { time_ms, unresponsive, sampled_at, transactions, ..Self::default() };
+            Self { time_ms, unresponsive, sampled_at, transactions, discards, ..Self::default() };
         let flows = now.flows(before);
         let mut settings_by_queue = Vec::new();
         let mut add = |topic: &Topic| {

@@ -67,6 +67,7 @@ verbs! {
     ListSubscriptions "list_subscriptions" [] [],
     CreateFeed "create_feed" [Create Subscription] ["subscription"],
     SetFeedLabel "set_feed_label" [Alter Subscription] ["subscription"],
+    SetFeedFilter "set_feed_filter" [Alter Subscription] ["subscription"],
     SkipFeedRecord "skip_feed_record" [Alter Subscription] ["subscription"],
     DescribeFeed "describe_feed" [Describe Subscription] [],
     ListFeeds "list_feeds" [] [],

@@ -1,5 +1,5 @@
-//! Decides which queues, groups, subscriptions and transactions need attention. The console, the
-//! command line and the alerts all show these findings.
+//! Decides which objects, such as queues, groups and subscriptions, need attention. The console,
+//! the command line and the alerts all show these findings.
 //!
 //! * `rules`: derives symptoms from the statistics, without I/O
 //! * `symptom`: their names, descriptions and next steps
@@ -25,7 +25,7 @@ pub use self::rules::transaction_symptom;
 pub use self::symptom::{FindingKind, Symptom};
 use crate::activity::VisibleActivity;
 
-/// The types of objects that can have findings.
+/// The types of objects that a query can select.
 pub const OBJECTS: [Kind; 4] = [Kind::Queue, Kind::Group, Kind::Subscription, Kind::Transaction];
 /// The highest [`Query::limit`].
 pub const LIMIT_MAX: usize = 100;
@@ -96,7 +96,10 @@ fn find_all(activity: &VisibleActivity, query: &Query<'_>) -> Vec<Finding> {
     for queue in activity.queues().filter(|it| query.selects(Kind::Queue, &it.queue)) {
         activity.queue_symptoms(queue).for_each(|it| add(&queue.queue, Some(it)));
     }
-    activity.groups().for_each(|it| add(&it.group, it.symptom()));
+    for group in activity.groups() {
+        group.symptoms().for_each(|it| add(&group.group, Some(it)));
+    }
+    activity.discard_symptoms().for_each(|(name, it)| add(name, Some(it)));
     activity.subscriptions().for_each(|it| add(&it.subscription, it.symptom(now_ms)));
     let transactions = activity.all.transactions.transactions.iter();
     for one in transactions.filter(|it| activity.transactions.allows(&it.name)) {

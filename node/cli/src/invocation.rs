@@ -3,7 +3,7 @@
 //! * `destructive`: the commands that a profile can protect
 //! * `unused`: flags that the parser accepts, but that would have no effect
 
-mod destructive;
+pub mod destructive;
 #[cfg(test)]
 mod tests;
 mod unused;

@@ -20,6 +20,7 @@
 //! * [`validation`]: checking values against schemas; [`validator`]: the registry's side of it
 //! * [`dead_letter_targets`]: the queues that a queue's dead letters can reach
 //! * `refusal_log`: warnings about schema violations; `erasure`: deleted records in live batches
+//! * [`discards`]: counts the messages that fail to reach a reader
 //! * [`trace`]: the trace contexts of messages, and the spans that link to them
 //! * [`NameFilter`]: the names that a client may see; [`error`]: errors returned to callers
 
@@ -36,6 +37,7 @@ mod catalog_sync;
 mod claim;
 mod commands;
 pub mod dead_letter_targets;
+pub mod discards;
 mod erasure;
 pub mod error;
 pub mod filters;

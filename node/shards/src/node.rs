@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use crate::budget::{Budget, Share};
 use crate::catalog::CatalogCopy;
 use crate::catalog_lease::LeaseTable;
+use crate::discards::Discards;
 use crate::error::Error;
 use crate::hub::ChangeHub;
 use crate::machine::{Machines, QueueEvents};
@@ -102,6 +103,8 @@ pub struct Node {
     random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
     read_handler: OnceLock<Weak<dyn ReadHandler>>,
     validator: OnceLock<Weak<dyn Validator>>,
+    /// The messages that have failed to reach a reader.
+    pub discards: Arc<Discards>,
     pub(crate) schema_refusals: Counter,
     pub(crate) refusal_log: RefusalLog,
     /// The setting `raft.erasure_deadline_ms`.
@@ -189,6 +192,7 @@ impl Node {
             random: start.random,
             read_handler: OnceLock::new(),
             validator: OnceLock::new(),
+            discards: Arc::default(),
             schema_refusals: Counter::default(),
             refusal_log: RefusalLog::default(),
             erasure_deadline_ms,
@@ -365,6 +369,7 @@ impl Node {
         broker.register("fetch_waiting", help, self.reads_waiting.clone());
         let help = "Writes refused because a value did not match the destination's schema_subject";
         broker.register("schema_refusals", help, self.schema_refusals.clone());
+        self.discards.register(broker);
         self.router.register(broker);
     }
 

@@ -319,9 +319,10 @@ pub enum Response {
     Events(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     #[n(16)]
     Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// The result of [`Request::FeedPauses`]; a reason is empty if the feed is not paused.
+    /// The result of [`Request::FeedPauses`]; a reason is empty if the feed is not paused. The
+    /// numbers are the records that the feed has missed, which earlier releases omit.
     #[n(17)]
-    FeedPauses(#[n(0)] Vec<String>),
+    FeedPauses(#[n(0)] Vec<String>, #[n(1)] Option<Vec<u64>>),
     #[n(18)]
     Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     /// The result of [`Request::GatewayHeartbeat`]: the queue and key of each consumer of that

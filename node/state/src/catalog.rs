@@ -65,7 +65,7 @@ pub use self::reply::{LostReplica, Reply};
 pub use self::routes::{Routes, RoutingChange};
 pub use self::state::{Catalog, PartitionRef};
 pub use self::subscription::{
-    FEED_LABEL_BYTES_MAX, Feed, FeedOwner, PATTERN_BYTES_MAX, SUBSCRIPTIONS_MAX, Start,
+    FEED_LABEL_BYTES_MAX, Feed, FeedFilter, FeedOwner, PATTERN_BYTES_MAX, SUBSCRIPTIONS_MAX, Start,
     Subscription,
 };
 pub use self::topic::{PartitionPlacement, RequestId, Topic, TopicState, collision_key};

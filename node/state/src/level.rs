@@ -215,6 +215,11 @@ impl FeatureLevel {
     pub const GRACE: Self = Self(10);
     /// The feature level from which a used cluster without user data can be restored into.
     pub const RESTORE_AFTER_USE: Self = Self(10);
+    /// The feature level from which partitions store what retention has deleted, and queues why
+    /// they have dropped messages.
+    pub const COUNTED_DISCARDS: Self = Self(10);
+    /// Files of definitions own objects, a feed's filter can change, and AMQP adopts queues.
+    pub const OWNED_DEFINITIONS: Self = Self(10);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(10);
 }

@@ -1,5 +1,8 @@
-//! The circuit breaker of a push link. While it is open, only one message at a time probes the
-//! endpoint, so that an outage does not use up the attempts of the others.
+//! Distinguishes an outage from a bad message, by one rule: a failure counts against a message only
+//! if another has succeeded since its previous failure, or if it has failed for `outage_max`.
+//!
+//! A message whose failure does not count waits in its queue, so that others pass it. When several
+//! fail in a row, the breaker opens, and only one message at a time probes the endpoint.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -7,138 +10,263 @@ use std::time::Duration;
 use kontiki_client::Backoff;
 use tokio::time::Instant;
 
-/// The breaker opens when this many different messages fail in a row.
-const FAILURES_MAX: usize = 5;
-/// Maximum number of remembered messages that have failed.
-const SUSPECTS_MAX: usize = 16_384;
+use super::endpoint::{Failure, Kind};
+use super::settle::Action;
+
+/// The breaker opens when this many different messages fail, or are rejected, in a row.
+const STREAK_MAX: u32 = 5;
+/// Maximum number of remembered messages. A forgotten one only gets more time.
+const FAILING_MAX: usize = 16_384;
 /// Maximum of [`Breaker::probe_depth`].
 const PROBE_DEPTH_MAX: usize = 1_024;
+/// The range of the breaker's pause, and of a message's delay.
 const PAUSE_MS_MIN: u64 = 500;
 const PAUSE_MS_MAX: u64 = 30_000;
 
+/// The identity of a request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Attempt {
+    pub started: Instant,
+    pub is_probe: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Breaker {
-    /// The ids of the messages that have failed since the last success.
-    failed: Vec<String>,
-    /// The time of the next probe, while the breaker is open.
-    pause: Option<(Instant, Backoff)>,
-    is_probing: bool,
-    /// The messages whose last request has failed, by id. They are poor probes, because they
-    /// may be the cause, and the queue delivers them first.
-    suspects: HashMap<String, Suspect>,
-    /// The rank of the latest suspect.
-    last_rank: u64,
-    failed_probes: u32,
+    outage_max: Duration,
+    /// The latest start of a successful request. Its end would prove less: a request can end after
+    /// an outage has begun.
+    succeeded: Option<Instant>,
+    /// The number of messages that have failed for the first time since the last success.
+    failures: u32,
+    /// The number of rejections since the last 2xx response.
+    rejections: u32,
+    /// The messages whose last request has failed, by id.
+    failing: HashMap<String, History>,
+    pause: Option<Pause>,
 }
 
 #[derive(Debug)]
-struct Suspect {
-    rank: u64,
-    /// Whether a probe with another message has succeeded since.
-    is_at_fault: bool,
+struct History {
+    /// The latest kind of failure that could count, if there is one.
+    kind: Option<Kind>,
+    first: Instant,
+    last: Instant,
+    count: u32,
+}
+
+#[derive(Debug)]
+struct Pause {
+    until: Instant,
+    backoff: Backoff,
+    probes: u32,
+    is_probing: bool,
 }
 
 impl Breaker {
+    pub(super) fn new(outage_max: Duration) -> Self {
+        Self { outage_max, ..Self::default() }
+    }
+
     pub(super) fn is_open(&self) -> bool {
         self.pause.is_some()
     }
 
     /// Returns the time from which a probe may start, if one is needed and none is running.
     pub(super) fn next_probe(&self) -> Option<Instant> {
-        self.pause.as_ref().filter(|_| !self.is_probing).map(|(until, _)| *until)
+        self.pause.as_ref().filter(|it| !it.is_probing).map(|it| it.until)
     }
 
     pub(super) fn may_probe(&self) -> bool {
         self.next_probe().is_some_and(|at| at <= Instant::now())
     }
 
-    pub(super) fn begin_probe(&mut self) {
-        self.is_probing = true;
-    }
-
-    /// Records that the endpoint has handled a message, even if it has rejected it.
-    pub(super) fn handled(&mut self, message_id: &str) {
-        self.failed.clear();
-        self.suspects.remove(message_id);
-    }
-
-    /// Records that a request for a message has failed. Returns whether the message is at fault.
-    pub(super) fn suspect(&mut self, message_id: &str) -> bool {
-        let is_at_fault = self.suspects.remove(message_id).is_some_and(|it| it.is_at_fault);
-        if self.suspects.len() == SUSPECTS_MAX {
-            self.suspects.retain(|_, it| self.last_rank - it.rank < SUSPECTS_MAX as u64 / 2);
-        }
-        self.last_rank += 1;
-        self.suspects.insert(message_id.to_owned(), Suspect { rank: self.last_rank, is_at_fault });
-        is_at_fault
-    }
-
-    /// The best probe has the lowest rank, and a message that has not failed has none.
-    pub(super) fn rank(&self, message_id: &str) -> Option<u64> {
-        self.suspects.get(message_id).map(|it| it.rank)
-    }
-
-    /// Returns the position in the queue from which the next probe is taken. It grows, because the
+    /// Returns the number of messages from which the next probe is chosen. It grows, because the
     /// endpoint may refuse only a long run of messages, such as those of a deleted tenant.
     pub(super) fn probe_depth(&self) -> usize {
-        4_usize.saturating_pow(self.failed_probes).min(PROBE_DEPTH_MAX)
+        let probes = self.pause.as_ref().map_or(0, |it| it.probes);
+        4_usize.saturating_pow(probes).min(PROBE_DEPTH_MAX)
     }
 
-    /// Records that a probe was handled and settled.
-    pub(super) fn close(&mut self) {
-        self.suspects.values_mut().for_each(|it| it.is_at_fault = true);
-        let (suspects, last_rank) = (std::mem::take(&mut self.suspects), self.last_rank);
-        *self = Self { suspects, last_rank, ..Self::default() };
+    pub(super) fn last_failure(&self, message_id: &str) -> Option<Instant> {
+        self.failing.get(message_id).map(|it| it.last)
     }
 
-    /// Records a failure that the message may have caused. Returns whether the breaker is open.
-    pub(super) fn fail(&mut self, message_id: &str, is_probe: bool) -> bool {
-        if !self.is_open() && !self.failed.iter().any(|known| known == message_id) {
-            self.failed.push(message_id.to_owned());
+    /// Records the start of a request, which is a probe while the breaker is open.
+    pub(super) fn begin(&mut self) -> Attempt {
+        if let Some(pause) = &mut self.pause {
+            (pause.is_probing, pause.probes) = (true, pause.probes.saturating_add(1));
         }
-        if is_probe || self.failed.len() >= FAILURES_MAX {
-            self.open(is_probe, None);
-        }
-        self.is_open()
+        Attempt { started: Instant::now(), is_probe: self.is_open() }
     }
 
-    /// Opens the breaker. Requests that were already running do not lengthen the pause.
-    pub(super) fn open(&mut self, is_probe: bool, retry_after: Option<Duration>) {
+    /// Records a 2xx response, whose output can still be refused.
+    pub(super) fn accepted(&mut self) {
+        self.rejections = 0;
+    }
+
+    /// Records a success. Only a probe's ends the pause, which the endpoint may have asked for.
+    pub(super) fn succeed(&mut self, message_id: &str, attempt: Attempt) {
+        self.failing.remove(message_id);
+        (self.failures, self.succeeded) = (0, self.succeeded.max(Some(attempt.started)));
+        self.pause.take_if(|_| attempt.is_probe);
+    }
+
+    /// Records a failure, and returns the message's settlement.
+    pub(super) fn fail(&mut self, message_id: &str, attempt: Attempt, failure: &Failure) -> Action {
+        let (now, known) = (Instant::now(), self.failing.remove(message_id));
+        // Earlier failures are no evidence if they could not count, or for a first rejection.
+        let known = known.filter(|it| match failure.kind {
+            Kind::Rejected => it.kind == Some(Kind::Rejected),
+            Kind::Failed | Kind::Refused => it.kind.is_some(),
+            Kind::Unavailable => true,
+        });
+        let kind = Some(failure.kind).filter(|it| *it != Kind::Unavailable);
+        let kind = kind.or(known.as_ref().and_then(|it| it.kind));
+        let others_succeed = known.as_ref().is_some_and(|it| self.succeeded > Some(it.last));
+        let (first, count) = known.map_or((now, 0), |it| (it.first, it.count));
+        let counts = others_succeed || now - first >= self.outage_max;
+        let streak = match failure.kind {
+            Kind::Rejected => increment(&mut self.rejections, !others_succeed),
+            Kind::Failed | Kind::Refused | Kind::Unavailable => {
+                increment(&mut self.failures, count == 0)
+            }
+        };
+        if attempt.is_probe || streak >= STREAK_MAX {
+            self.open(attempt.is_probe, failure.retry_after);
+        }
+        let reason = || failure.reason.clone();
+        let action = match failure.kind {
+            Kind::Rejected if counts || streak < STREAK_MAX => return Action::Reject(reason()),
+            Kind::Failed if counts => Action::Fail(reason()),
+            Kind::Refused if others_succeed => Action::Fail(reason()),
+            Kind::Rejected | Kind::Failed | Kind::Refused | Kind::Unavailable => {
+                // Without jitter, so that one call postpones many messages.
+                let delay = Duration::from_millis(PAUSE_MS_MAX.min(PAUSE_MS_MIN << count.min(16)));
+                Action::Postpone(delay.max(failure.retry_after))
+            }
+        };
+        if self.failing.len() >= FAILING_MAX {
+            let mut times: Vec<Instant> = self.failing.values().map(|it| it.last).collect();
+            let (_, median, _) = times.select_nth_unstable(FAILING_MAX / 2);
+            self.failing.retain(|_, it| it.last > *median);
+        }
+        let history = History { kind, first, last: now, count: count.saturating_add(1) };
+        self.failing.insert(message_id.to_owned(), history);
+        action
+    }
+
+    /// Opens the breaker. Requests that were already running do not lengthen its backoff.
+    fn open(&mut self, is_probe: bool, retry_after: Duration) {
         let (now, is_new) = (Instant::now(), !self.is_open());
-        let (until, backoff) =
-            self.pause.get_or_insert_with(|| (now, Backoff::between(PAUSE_MS_MIN, PAUSE_MS_MAX)));
-        let pause = if is_new || is_probe { backoff.next(0) } else { Duration::ZERO };
-        *until = (*until).max(now + pause.max(retry_after.unwrap_or_default()));
-        self.is_probing &= !is_probe;
-        self.failed_probes = self.failed_probes.saturating_add(is_probe.into());
+        let backoff = Backoff::between(PAUSE_MS_MIN, PAUSE_MS_MAX);
+        let pause =
+            self.pause.get_or_insert(Pause { until: now, backoff, probes: 0, is_probing: false });
+        let delay = if is_new || is_probe { pause.backoff.next(0) } else { Duration::ZERO };
+        pause.until = pause.until.max(now + delay.max(retry_after));
+        pause.is_probing &= !is_probe;
     }
+}
+
+/// Returns the length of a streak that a failure extends, or else 0.
+fn increment(streak: &mut u32, extends: bool) -> u32 {
+    *streak = streak.saturating_add(extends.into());
+    if extends { *streak } else { 0 }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::{advance, sleep_until};
+
     use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+    const KINDS: [Kind; 4] = [Kind::Rejected, Kind::Failed, Kind::Refused, Kind::Unavailable];
+
+    /// Returns whether the failure counts against the message.
+    fn fail(breaker: &mut Breaker, id: &str, kind: Kind) -> bool {
+        let attempt = breaker.begin();
+        !matches!(breaker.fail(id, attempt, &Failure::new(kind, "")), Action::Postpone(_))
+    }
+
+    async fn succeed(breaker: &mut Breaker) {
+        advance(Duration::from_millis(1)).await;
+        let attempt = breaker.begin();
+        breaker.accepted();
+        breaker.succeed("good", attempt);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_counts_only_while_others_succeed_or_after_the_limit() {
+        for (kind, with_others, after_limit) in [
+            (Kind::Failed, true, true),
+            (Kind::Refused, true, false),
+            (Kind::Unavailable, false, false),
+        ] {
+            let mut breaker = Breaker::new(HOUR);
+            let straggler = breaker.begin();
+            assert!((0..100).all(|_| !fail(&mut breaker, "a", kind)) && !breaker.is_open());
+            advance(Duration::from_secs(1)).await;
+            breaker.succeed("started before the outage", straggler);
+            assert!(!fail(&mut breaker, "a", kind));
+            succeed(&mut breaker).await;
+            assert_eq!(fail(&mut breaker, "a", kind), with_others, "{kind:?}");
+            assert!(!fail(&mut breaker, "a", kind), "one success counts once");
+            advance(HOUR).await;
+            assert_eq!(fail(&mut breaker, "a", kind), after_limit, "{kind:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn five_messages_in_a_row_are_an_outage_only_once() {
+        for kind in KINDS {
+            let mut breaker = Breaker::new(HOUR);
+            let ids = Vec::from_iter((0..20).map(|it| it.to_string()));
+            for (number, id) in ids.iter().enumerate() {
+                assert_eq!(fail(&mut breaker, id, kind), kind == Kind::Rejected && number < 4);
+                assert_eq!(breaker.is_open(), number >= 4);
+            }
+            succeed(&mut breaker).await;
+            for id in &ids[4..] {
+                assert_eq!(fail(&mut breaker, id, kind), kind != Kind::Unavailable);
+                assert!(!breaker.is_open(), "{kind:?}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn throttling_does_not_count_toward_a_later_outage() {
+        for kind in [Kind::Rejected, Kind::Failed, Kind::Refused] {
+            let (mut breaker, ids) = (Breaker::new(HOUR), ["a", "b", "c", "d", "e", "f"]);
+            assert!(ids.iter().all(|id| !fail(&mut breaker, id, Kind::Unavailable)));
+            advance(HOUR).await;
+            succeed(&mut breaker).await;
+            let counted = ids.iter().filter(|id| fail(&mut breaker, id, kind)).count();
+            assert_eq!(counted, if kind == Kind::Rejected { 4 } else { 0 });
+            assert!(breaker.is_open());
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn an_hour_of_failures_takes_few_probes() {
-        let (mut breaker, start, mut probes) = (Breaker::default(), Instant::now(), 0);
-        assert!((0..100).all(|_| !breaker.fail("poison", false)), "one message cannot open it");
-        assert_eq!(
-            ["a", "b", "c", "d"].map(|id| breaker.fail(id, false)),
-            [false, false, false, true]
-        );
-        (0..256).for_each(|_| breaker.open(false, None));
+        let (mut breaker, start, mut probes) = (Breaker::new(HOUR), Instant::now(), 0);
+        let (running, mut failure) = (breaker.begin(), Failure::new(Kind::Failed, ""));
+        for number in 0..3 * FAILING_MAX {
+            breaker.fail(&number.to_string(), running, &failure);
+            assert!(breaker.failing.len() <= FAILING_MAX);
+        }
         assert!(breaker.next_probe().unwrap() <= start + Duration::from_millis(PAUSE_MS_MIN));
-        while start.elapsed() < Duration::from_secs(3_600) {
+        while start.elapsed() < HOUR {
             assert!(!breaker.may_probe());
-            tokio::time::sleep_until(breaker.next_probe().unwrap()).await;
-            breaker.begin_probe();
-            assert!(!breaker.may_probe() && breaker.fail("a", true));
+            sleep_until(breaker.next_probe().unwrap()).await;
+            fail(&mut breaker, "a", Kind::Failed);
             probes += 1;
         }
         assert!((120..250).contains(&probes), "{probes}");
-        breaker.open(false, Some(Duration::from_secs(100)));
-        assert_eq!(breaker.next_probe(), Some(Instant::now() + Duration::from_secs(100)));
-        breaker.close();
-        assert!(!breaker.is_open() && !breaker.fail("a", false));
+        failure.retry_after = Duration::from_secs(100);
+        assert_eq!(breaker.fail("b", running, &failure), Action::Postpone(failure.retry_after));
+        breaker.succeed("c", running);
+        assert_eq!(breaker.next_probe(), Some(Instant::now() + failure.retry_after));
+        succeed(&mut breaker).await;
+        assert!(!breaker.is_open());
     }
 }

@@ -33,6 +33,7 @@ pub(crate) struct Section {
     concurrency: Option<Spanned<u64>>,
     messages_per_second: Option<Spanned<u64>>,
     timeout: Option<Spanned<String>>,
+    outage_max: Option<Spanned<String>>,
     behind_max: Option<Spanned<String>>,
     #[serde(default)]
     allow_http: bool,
@@ -40,6 +41,8 @@ pub(crate) struct Section {
     allow_private: bool,
     #[serde(default)]
     allow_drop: bool,
+    #[serde(default)]
+    allow_missed: u64,
 }
 
 #[derive(Deserialize, PartialEq, Eq)]
@@ -59,6 +62,7 @@ impl Section {
         let concurrency = loader.number(("concurrency", &self.concurrency), 1..=4_096)?;
         let rate =
             loader.number(("messages_per_second", &self.messages_per_second), 1..=1 << 30)?;
+        let outage_max = loader.duration(("outage_max", &self.outage_max), 0..=604_800_000)?;
         Ok(Push {
             output: self.output(loader, &queue)?,
             endpoint: self.endpoint(loader)?,
@@ -67,6 +71,7 @@ impl Section {
             feed,
             concurrency: concurrency.unwrap_or(16) as usize,
             rate: rate.map(RateLimit::new),
+            outage_max: outage_max.unwrap_or(Duration::from_secs(3_600)),
             allows_drop: self.allow_drop,
             behind_max: loader.behind_max(&self.behind_max)?,
         })
@@ -90,6 +95,7 @@ impl Section {
                         .as_ref()
                         .is_some_and(|it| *it.get_ref() == Start::Earliest),
                     is_ordered: ordered.as_ref().is_none_or(|it| *it.get_ref()),
+                    allowed_missed: self.allow_missed,
                     progress: Default::default(),
                 };
                 Ok((format!("link.{}", name.get_ref()), Some(feed)))
@@ -162,7 +168,7 @@ impl Section {
 }
 
 /// Whether a feed's pattern selects a topic: `*` stands for one word, and `>` for one or more.
-fn may_match(pattern: &str, topic: &str) -> bool {
+pub(super) fn may_match(pattern: &str, topic: &str) -> bool {
     let mut words = topic.split('.');
     for part in pattern.split('.') {
         match words.next() {

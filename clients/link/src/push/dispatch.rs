@@ -16,9 +16,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 
-use super::breaker::Breaker;
-use super::endpoint::Verdict;
-use super::settle::{self, BATCH_MAX, Finished, Unstored};
+use super::breaker::{Attempt, Breaker};
+use super::endpoint::Failure;
+use super::output::{Reply, header_bytes};
+use super::settle::{self, Action, BATCH_MAX, Finished, Outcome, Unstored};
 use super::{DELIVERY, PAUSED, Push, Queues, SETTLE};
 use crate::monitor::Monitor;
 use crate::stopped;
@@ -44,6 +45,8 @@ enum Event {
     Extended,
 }
 
+type Posted = (IncomingMessage, Attempt, Result<Option<Reply>, Failure>);
+
 struct Dispatcher<'a> {
     link: &'a Arc<Push>,
     monitor: &'a Monitor,
@@ -58,10 +61,12 @@ struct Dispatcher<'a> {
     output_bytes: usize,
     /// Whether the last receive was empty, so that the queue has no better probe.
     is_exhausted: bool,
-    /// Whether the last message was handled and settled.
+    /// Whether the last message has succeeded.
     has_succeeded: bool,
+    /// Whether a failure was reported since the last extension. It limits the log.
+    has_reported: bool,
     waiting: VecDeque<IncomingMessage>,
-    requests: JoinSet<Finished>,
+    requests: JoinSet<Posted>,
     /// The time from which the rate limit allows the next request.
     next_request: Instant,
     /// When the timers were last compared with the clock.
@@ -109,6 +114,7 @@ pub(super) async fn run(
                 this.extend_leases();
                 // Not after each success, because each new problem is logged.
                 monitor.clear(|it| this.has_succeeded && [DELIVERY, SETTLE].contains(&it));
+                this.has_reported = false;
             }
             () = sleep_until(wake.unwrap_or(this.checked)), if wake.is_some() => {}
             Ok(()) = queues.changed() => {}
@@ -128,12 +134,13 @@ impl<'a> Dispatcher<'a> {
                 RandomState::new().hash_one(0) as u32
             ),
             queues: None,
-            breaker: Breaker::default(),
+            breaker: Breaker::new(link.outage_max),
             held: HashMap::new(),
             held_bytes: 0,
             output_bytes: 0,
             is_exhausted: false,
             has_succeeded: false,
+            has_reported: false,
             waiting: VecDeque::new(),
             requests: JoinSet::new(),
             next_request: Instant::now(),
@@ -147,95 +154,89 @@ impl<'a> Dispatcher<'a> {
 
     fn start_requests(&mut self) {
         self.checked = Instant::now();
-        let mut is_probe = self.queues.is_some() && self.breaker.may_probe();
-        if is_probe {
+        if self.queues.is_some() && self.breaker.may_probe() {
             let Some(at) = self.best_probe() else { return };
             self.waiting.swap(0, at);
+        } else if self.breaker.is_open() {
+            return self.return_waiting();
         }
-        while let Some(message) = self.waiting.pop_front() {
-            if self.queues.is_none() || (self.breaker.is_open() && !is_probe) {
-                self.finished.push(Finished { message, verdict: None, is_probe: false });
-                continue;
-            }
-            if self.requests.len() >= self.link.concurrency
-                || self.next_request > self.checked
-                || self.output_bytes >= HELD_BYTES_MAX
-            {
-                return self.waiting.push_front(message);
-            }
+        let Some(Queues { is_output_compacted, .. }) = self.queues else {
+            return self.return_waiting();
+        };
+        while self.requests.len() < self.link.concurrency
+            && self.next_request <= self.checked
+            && self.output_bytes < HELD_BYTES_MAX
+            && let Some(message) = self.waiting.pop_front()
+        {
             if let Some(rate) = &self.link.rate {
                 self.next_request = rate.take(1);
             }
-            if is_probe {
-                self.breaker.begin_probe();
-                self.is_exhausted = false;
-            }
-            let (link, is_probe) = (Arc::clone(self.link), std::mem::take(&mut is_probe));
+            let (link, attempt) = (Arc::clone(self.link), self.breaker.begin());
             self.requests.spawn(async move {
-                let verdict = Some(link.endpoint.post(&message).await);
-                Finished { message, verdict, is_probe }
+                let result = link.endpoint.post(&message, is_output_compacted).await;
+                (message, attempt, result)
             });
+            if attempt.is_probe {
+                self.is_exhausted = false;
+                self.return_waiting();
+            }
         }
     }
 
-    /// Returns the index of the best probe, unless a better one may still be received.
+    fn return_waiting(&mut self) {
+        let unposted =
+            |message| Finished { message, outcome: Outcome::Settle(Action::Unattempted) };
+        self.finished.extend(self.waiting.drain(..).map(unposted));
+    }
+
+    /// Returns the index of the last message that has not failed, or else of the one that failed
+    /// longest ago. `None` while more candidates can be received.
     fn best_probe(&self) -> Option<usize> {
-        let ranks = self.waiting.iter().map(|message| self.breaker.rank(&message.message_id));
-        let (at, rank) = ranks.enumerate().rev().min_by_key(|(_, rank)| *rank)?;
-        let is_good = rank.is_none() && self.waiting.len() >= self.breaker.probe_depth();
-        (is_good || self.is_exhausted || self.held_bytes >= HELD_BYTES_MAX).then_some(at)
+        let is_complete = self.waiting.len() >= self.breaker.probe_depth()
+            || self.is_exhausted
+            || self.held_bytes >= HELD_BYTES_MAX;
+        let last_failure = |at: &usize| self.breaker.last_failure(&self.waiting[*at].message_id);
+        (0..self.waiting.len()).rev().min_by_key(last_failure).filter(|_| is_complete)
     }
 
-    fn finish(&mut self, mut finished: Finished) {
-        self.output_bytes += finished.output_bytes();
-        let Finished { message: IncomingMessage { message_id, .. }, verdict, is_probe } =
-            &mut finished;
-        match verdict.clone() {
-            Some(Verdict::Refused(reason)) => {
-                if self.breaker.suspect(message_id) && !self.breaker.is_open() {
-                    // The endpoint handles other messages, so this must not open the breaker.
-                    self.report_failure(message_id, &reason);
-                    *verdict = Some(Verdict::Fail(reason));
-                } else {
-                    self.pause(*is_probe, None, &reason);
-                }
-            }
-            Some(Verdict::Unavailable(reason, retry_after)) => {
-                if *is_probe {
-                    self.breaker.suspect(message_id);
-                }
-                self.pause(*is_probe, retry_after, &reason);
-            }
-            Some(Verdict::Fail(reason)) => self.fail(message_id, *is_probe, &reason),
-            Some(Verdict::Acknowledge(None) | Verdict::Reject(_)) => {
-                self.breaker.handled(message_id)
-            }
-            // An output can still be refused.
-            Some(Verdict::Acknowledge(Some(_))) | None => {}
+    fn finish(&mut self, (message, attempt, result): Posted) {
+        if result.is_ok() {
+            self.breaker.accepted();
         }
-        self.finished.push(finished);
+        let outcome = match result {
+            Ok(Some(reply)) => {
+                self.output_bytes += reply.bytes();
+                Outcome::Store(reply, attempt)
+            }
+            Ok(None) => {
+                self.succeed(&message, attempt);
+                Outcome::Settle(Action::Acknowledge)
+            }
+            Err(failure) => return self.fail(message, attempt, &failure),
+        };
+        self.finished.push(Finished { message, outcome });
     }
 
-    fn pause(&mut self, is_probe: bool, retry_after: Option<Duration>, reason: &str) {
-        self.breaker.open(is_probe, retry_after);
-        self.monitor.report(PAUSED, Err::<(), _>(reason));
+    fn succeed(&mut self, message: &IncomingMessage, attempt: Attempt) {
+        self.has_succeeded = true;
+        self.breaker.succeed(&message.message_id, attempt);
+        if attempt.is_probe {
+            self.monitor.clear(|subject| subject == PAUSED);
+        }
     }
 
-    fn fail(&mut self, message_id: &str, is_probe: bool, reason: &str) {
-        self.has_succeeded = false;
-        self.breaker.suspect(message_id);
-        if self.breaker.fail(message_id, is_probe) {
+    fn fail(&mut self, message: IncomingMessage, attempt: Attempt, failure: &Failure) {
+        let (id, reason) = (&message.message_id, &failure.reason);
+        let action = self.breaker.fail(id, attempt, failure);
+        if self.breaker.is_open() {
             self.monitor.report(PAUSED, Err::<(), _>(reason));
-        } else {
-            self.report_failure(message_id, reason);
+        } else if !matches!(action, Action::Reject(_)) {
+            self.has_succeeded = false;
+            if !std::mem::replace(&mut self.has_reported, true) {
+                self.monitor.report(DELIVERY, Err::<(), _>(format!("message {id}: {reason}")));
+            }
         }
-    }
-
-    fn report_failure(&mut self, message_id: &str, reason: &str) {
-        self.has_succeeded = false;
-        if !self.monitor.has_problem(DELIVERY) {
-            self.monitor.report(DELIVERY, Err::<(), _>(format!("message {message_id}: {reason}")));
-        }
+        self.finished.push(Finished { message, outcome: Outcome::Settle(action) });
     }
 
     fn settle(&mut self, is_output_fifo: bool) {
@@ -258,9 +259,9 @@ impl<'a> Dispatcher<'a> {
         while self.receives.0 < receives_max && self.held_bytes < HELD_BYTES_MAX {
             let pending = self.waiting.len() + self.receives.1;
             let free = if self.breaker.is_open() {
-                // The number of candidates doubles until they include a good probe.
                 let is_needed = self.breaker.may_probe() && self.receives.0 == 0;
-                if is_needed && self.best_probe().is_none() { pending.max(1) } else { 0 }
+                let missing = self.breaker.probe_depth().saturating_sub(pending);
+                if is_needed && self.best_probe().is_none() { missing } else { 0 }
             } else {
                 let unsettled = (4 * concurrency).saturating_sub(self.held.len() + self.receives.1);
                 (2 * concurrency).saturating_sub(pending + self.requests.len()).min(unsettled)
@@ -296,42 +297,30 @@ impl<'a> Dispatcher<'a> {
                 let received = self.monitor.report("receive", received).unwrap_or_default();
                 self.is_exhausted = received.messages.is_empty();
                 for message in received.messages {
-                    let headers = message.headers.iter();
-                    let headers = headers
-                        .map(|it| it.name.len() + it.value.as_ref().map_or(0, |it| it.len()));
                     let key = message.key.as_ref().map_or(0, |key| key.len());
-                    let bytes = key + message.body.len() + headers.sum::<usize>();
+                    let bytes = key + message.body.len() + header_bytes(&message.headers);
                     self.held_bytes += bytes;
                     self.held.insert(message.receipt.clone(), bytes);
                     self.waiting.push_back(message);
                 }
             }
-            Event::Settled(batch, unstored) => self.settled(&batch, unstored),
+            Event::Settled(batch, unstored) => self.settled(batch, unstored),
             Event::Extended => {}
         }
     }
 
-    fn settled(&mut self, batch: &[Finished], Unstored { blocked, invalid }: Unstored) {
+    fn settled(&mut self, batch: Vec<Finished>, unstored: Unstored) {
         self.settlements -= 1;
-        for finished @ Finished { message, verdict, is_probe } in batch {
-            self.held_bytes -= self.held.remove(&message.receipt).unwrap_or(0);
-            self.output_bytes -= finished.output_bytes();
-            if !matches!(verdict, Some(Verdict::Acknowledge(_) | Verdict::Reject(_))) {
-                continue;
-            }
-            // A probe ends only now, so that a failing output also keeps the breaker open.
-            if let Some(reason) = invalid.get(&message.message_id) {
-                self.fail(&message.message_id, *is_probe, reason);
-            } else if let Some(reason) = &blocked {
-                self.pause(*is_probe, None, reason);
-            } else {
-                self.has_succeeded = true;
-                self.breaker.handled(&message.message_id);
-                if *is_probe {
-                    self.breaker.close();
-                    self.monitor.clear(|subject| subject == PAUSED);
+        for Finished { message, outcome } in batch {
+            if let Outcome::Store(reply, attempt) = outcome {
+                self.output_bytes -= reply.bytes();
+                if let Some(failure) = unstored.get(&message.receipt) {
+                    self.fail(message, attempt, failure);
+                    continue;
                 }
+                self.succeed(&message, attempt);
             }
+            self.held_bytes -= self.held.remove(&message.receipt).unwrap_or(0);
         }
     }
 

@@ -3,12 +3,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_client::v1::{self, ErrorKind, IncomingMessage};
-use kontiki_client::{Error, NewRecord, codes};
+use kontiki_client::{Error, Header, NewRecord, codes};
 
-use super::endpoint::{OutputBody, Verdict};
+use super::breaker::Attempt;
+use super::endpoint::{Failure, Kind};
+use super::output::Reply;
 use super::{Output, Push, SETTLE};
 use crate::monitor::Monitor;
 
@@ -18,44 +21,46 @@ pub(super) const BATCH_MAX: usize = 1_000;
 const UNIT_BYTES: usize = 4 << 20;
 /// Number of attempts of a call whose outcome is unknown. Repeating a settlement is harmless.
 const ATTEMPTS_MAX: usize = 3;
+/// The longest wait of a settlement that an older node cannot postpone.
+const LEGACY_DELAY_MAX: Duration = Duration::from_secs(1);
 /// The error class of failed and rejected deliveries, for the queue's `backoff.class.http`.
 const ERROR_CLASS: &str = "http";
 
 pub(super) struct Finished {
     pub message: IncomingMessage,
-    /// `None` if the message was not posted.
-    pub verdict: Option<Verdict>,
-    pub is_probe: bool,
+    pub outcome: Outcome,
 }
 
-/// The outputs of a batch that were not stored.
-#[derive(Default)]
-pub(super) struct Unstored {
-    /// The reason why no output can be written now.
-    pub blocked: Option<String>,
-    /// The ids of the messages whose outputs are invalid, each with the reason.
-    pub invalid: BTreeMap<String, String>,
+pub(super) enum Outcome {
+    /// The output to store, and the request that returned it.
+    Store(Reply, Attempt),
+    Settle(Action),
 }
 
 impl Finished {
     pub(super) fn output_bytes(&self) -> usize {
-        match &self.verdict {
-            Some(Verdict::Acknowledge(Some(output))) => output.body.len(),
-            Some(_) | None => 0,
+        match &self.outcome {
+            Outcome::Store(reply, _) => reply.bytes(),
+            Outcome::Settle(_) => 0,
         }
     }
 }
 
 /// A settlement without an output.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Action {
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Action {
     Acknowledge,
     Reject(String),
     Fail(String),
+    /// Like `Unattempted`, with a delay.
+    Postpone(Duration),
     Unattempted,
 }
 
-type Transformed<'a> = (&'a IncomingMessage, &'a OutputBody);
+/// The receipts of the messages whose outputs were not stored. They are still leased.
+pub(super) type Unstored = BTreeMap<String, Failure>;
+
+type Transformed<'a> = (&'a IncomingMessage, &'a Reply);
 
 /// Returns how many of the first messages fit into one batch; at least one.
 pub(super) fn batch_len(finished: &[Finished]) -> usize {
@@ -74,41 +79,30 @@ pub(super) async fn run(
     batch: &[Finished],
     is_output_fifo: bool,
 ) -> Unstored {
-    let (mut actions, mut outputs) = (Vec::new(), Vec::new());
-    for Finished { message, verdict, .. } in batch {
-        let action = match verdict {
-            Some(Verdict::Acknowledge(Some(output))) => {
-                outputs.push((message, output));
-                continue;
+    let (mut calls, mut outputs) = (BTreeMap::<&Action, Vec<String>>::new(), Vec::new());
+    for Finished { message, outcome } in batch {
+        match outcome {
+            Outcome::Store(reply, _) => outputs.push((message, reply)),
+            Outcome::Settle(action) => {
+                calls.entry(action).or_default().push(message.receipt.clone())
             }
-            Some(Verdict::Acknowledge(None)) => Action::Acknowledge,
-            Some(Verdict::Reject(reason)) => Action::Reject(reason.clone()),
-            Some(Verdict::Fail(reason)) => Action::Fail(reason.clone()),
-            Some(Verdict::Unavailable(..) | Verdict::Refused(_)) | None => Action::Unattempted,
-        };
-        actions.push((message, action));
-    }
-    let refused = commit_all(link, &outputs, is_output_fifo).await;
-    let mut unstored = Unstored::default();
-    monitor.delivered.fetch_add((outputs.len() - refused.len()) as u64, Ordering::Relaxed);
-    for (message, error) in refused {
-        // Releasing is safe after an unknown outcome too: only the first settlement takes effect.
-        if is_caused_by_output(&error) {
-            // The error's text can quote the output.
-            let reason = format!("the output was refused with code {}", error.code);
-            unstored.invalid.insert(message.message_id.clone(), reason.clone());
-            actions.push((message, Action::Fail(reason)));
-        } else if error.code != codes::TRANSACTION_LEASE_ENDED {
-            actions.push((message, Action::Unattempted));
-            unstored.blocked = Some(format!("failed to store the output: {error}"));
         }
     }
-    let mut calls = BTreeMap::<Action, Vec<String>>::new();
-    for (message, action) in actions {
-        calls.entry(action).or_default().push(message.receipt.clone());
-    }
+    let refused = commit_all(link, &outputs, is_output_fifo).await;
+    monitor.delivered.fetch_add((outputs.len() - refused.len()) as u64, Ordering::Relaxed);
     join_all(calls.iter().map(|(action, receipts)| settle(link, monitor, action, receipts))).await;
-    unstored
+    // Releasing is safe after an unknown outcome too: only the first settlement takes effect.
+    let leased = refused.into_iter().filter(|(_, it)| it.code != codes::TRANSACTION_LEASE_ENDED);
+    leased.map(|(message, error)| (message.receipt.clone(), failure(&error))).collect()
+}
+
+fn failure(error: &Error) -> Failure {
+    if is_caused_by_output(error) {
+        // The error's text can quote the output.
+        Failure::new(Kind::Failed, format!("the output was refused with code {}", error.code))
+    } else {
+        Failure::new(Kind::Unavailable, format!("failed to store the output: {error}"))
+    }
 }
 
 /// Whether another output could have been accepted.
@@ -144,21 +138,24 @@ async fn commit_all<'a>(
 
 async fn commit(link: &Push, outputs: &[Transformed<'_>], is_fifo: bool) -> Result<(), Error> {
     let mut unit = link.client.unit();
-    for (input, OutputBody { body, content_type }) in outputs {
-        let (key, body) = (input.key.clone(), body.clone());
+    for (input, reply) in outputs {
+        let (key, Reply { body, mut headers, timestamp_ms }) =
+            (input.key.clone(), (*reply).clone());
         match &link.output {
             Some(Output::Queue(queue)) => {
-                let name = "content-type".to_owned();
-                let header = content_type.clone().map(|it| v1::Header { name, value: Some(it) });
+                // A message cannot have a null body.
+                if body.is_none() {
+                    let name = "kontiki-source-tombstone".to_owned();
+                    headers.push(v1::Header { name, value: Some("true".into()) });
+                }
                 let needs_group = is_fifo && input.group.is_empty();
                 let group = if needs_group { &input.message_id } else { &input.group }.clone();
                 // Equal outputs of different inputs are not duplicates.
                 let deduplication_id =
                     if is_fifo { input.message_id.clone() } else { String::new() };
-                let headers = header.into_iter().collect();
                 let message = v1::OutgoingMessage {
                     key,
-                    body,
+                    body: body.unwrap_or_default(),
                     headers,
                     group,
                     deduplication_id,
@@ -170,12 +167,14 @@ async fn commit(link: &Push, outputs: &[Transformed<'_>], is_fifo: bool) -> Resu
                 // The key selects the partition, which keeps the order of a group.
                 let group =
                     || Some(input.group.clone()).filter(|it| !it.is_empty()).map(Into::into);
-                let mut record =
-                    NewRecord { key: key.or_else(group), ..NewRecord::new(&**topic, body) };
-                if let Some(content_type) = content_type {
-                    record = record.header("content-type", content_type.clone());
-                }
-                unit.produce(record);
+                let header = |v1::Header { name, value }| Header { name: name.into(), value };
+                unit.produce(NewRecord {
+                    key: key.or_else(group),
+                    value: body,
+                    headers: headers.into_iter().map(header).collect(),
+                    timestamp_ms,
+                    ..NewRecord::tombstone(&**topic)
+                });
             }
             None => {}
         }
@@ -192,11 +191,16 @@ async fn settle(link: &Push, monitor: &Monitor, action: &Action, receipts: &[Str
             result = call(link, action, receipts).await;
         }
     }
+    // During an upgrade, a node may not know postponements. Expired leases would use attempts.
+    if let (Action::Postpone(delay), Err(_)) = (action, &result) {
+        tokio::time::sleep(LEGACY_DELAY_MAX.min(*delay)).await;
+        result = call(link, &Action::Unattempted, receipts).await;
+    }
     let counter = match action {
         Action::Acknowledge => Some(&monitor.delivered),
         Action::Reject(_) => Some(&monitor.rejected),
         Action::Fail(_) => Some(&monitor.failed),
-        Action::Unattempted => None,
+        Action::Postpone(_) | Action::Unattempted => None,
     };
     if let Some((response, counter)) = monitor.report(SETTLE, result).zip(counter) {
         let settled = response.results.iter().filter(|result| result.error.is_none());
@@ -223,6 +227,10 @@ async fn call(
         Action::Fail(error) => {
             let error = error.chars().take(200).collect();
             v1::ReleaseRequest { queue, receipts, failed: true, error, error_class, ..release }
+        }
+        Action::Postpone(delay) => {
+            let delay_ms = Some(delay.as_millis() as u64);
+            v1::ReleaseRequest { queue, receipts, unattempted: true, delay_ms, ..release }
         }
         Action::Unattempted => v1::ReleaseRequest { queue, receipts, unattempted: true, ..release },
     };

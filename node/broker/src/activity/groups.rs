@@ -9,11 +9,14 @@ use std::time::Duration;
 
 use kontiki_log::offsets::Unread;
 use kontiki_proto::node::activity_part::{Group, GroupTopic};
-use kontiki_shards::{NameFilter, Node};
+use kontiki_shards::discards::Reason;
+use kontiki_shards::{NameFilter, Node, is_ready_leader};
 use kontiki_state::catalog::{Catalog, Topic};
+use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use super::Throughput;
+use super::missed::Missed;
 use super::progress::{self, Delay, GroupProgress, Observation};
 use super::sample::Sample;
 use crate::services::Services;
@@ -49,6 +52,8 @@ pub struct TopicLag {
     /// Records produced to the topic per second; 0 until the counters have been read twice.
     pub records_in: f64,
     pub(crate) delay: Delay,
+    /// Records that retention has deleted before the group read them, while they need attention.
+    pub(crate) missed: u64,
 }
 
 impl GroupActivity {
@@ -134,9 +139,16 @@ pub(super) fn from_sample(
 ) -> Vec<GroupActivity> {
     let mut progress = services.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
     progress.begin(sample.at);
+    let mut newly_missed = 0;
     let activity = |report: &Group| {
         let topics: Vec<TopicLag> = services.node.catalog.read(|catalog| {
-            let lag = |one| topic_lag(catalog, sample, flows, (report, one), &mut progress);
+            let lag = |one| {
+                let lag = topic_lag(catalog, sample, flows, (report, one), &mut progress)?;
+                let topic = catalog.topic_named(&lag.topic)?;
+                let missed = observe_missed(sample, topic, (report, one), &mut progress);
+                newly_missed += missed.new;
+                Some(TopicLag { missed: missed.total, ..lag })
+            };
             report.topics.iter().filter_map(lag).collect()
         });
         GroupActivity {
@@ -148,7 +160,30 @@ pub(super) fn from_sample(
             has_hidden_topics: false,
         }
     };
-    sample.groups().map(activity).collect()
+    let groups = sample.groups().map(activity).collect();
+    // Every node follows all groups, but the counters of the nodes must add up.
+    if services.node.raft.shard(ShardId::CATALOG).is_some_and(|it| is_ready_leader(&it)) {
+        services.node.discards.count(Reason::GroupMissed, newly_missed);
+    }
+    groups
+}
+
+/// Returns the records that retention has deleted above a group's committed offsets in a topic.
+fn observe_missed(
+    sample: &Sample,
+    topic: &Topic,
+    (group, report): (&Group, &GroupTopic),
+    progress: &mut GroupProgress,
+) -> Missed {
+    let gap = |(&partition, &offset): (&u32, &u64)| {
+        let end = sample.expired_to(topic.partitions.get(partition as usize)?.partition.0);
+        let is_expected =
+            || !report.is_former && report.uncommitted.binary_search(&partition).is_err();
+        (offset < end && is_expected()).then_some((partition, offset..end))
+    };
+    let gaps: Vec<_> = report.partitions.iter().zip(&report.offsets).filter_map(gap).collect();
+    let key = (group.group.clone(), topic.topic.0);
+    progress.missed.observe(key, sample.at, group.members > 0, &gaps)
 }
 
 /// Returns `None` if the topic was deleted after the report.
@@ -182,5 +217,6 @@ fn topic_lag(
         lag,
         records_in,
         delay: delay.unwrap_or_default(),
+        missed: 0,
     })
 }

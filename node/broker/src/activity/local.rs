@@ -6,10 +6,11 @@ use std::sync::Arc;
 use kontiki_groups::stored::StoredPositions;
 use kontiki_proto::node::ActivityPart;
 use kontiki_proto::node::activity_part::{
-    Group, GroupTopic, Partition, Progress, Queue, Subscription, Traffic,
+    Discard, Group, GroupTopic, Partition, Progress, Queue, Subscription, Traffic,
 };
 use kontiki_queues::Outcomes;
 use kontiki_raft::Shard;
+use kontiki_shards::discards::Reason;
 use kontiki_shards::wire::QueueCounts;
 use kontiki_state::partition::read as rows;
 use kontiki_state::queue::read as queue_rows;
@@ -49,7 +50,20 @@ fn busy_us(since: Instant) -> u32 {
 
 async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) -> SendResult {
     let started = Instant::now();
-    let lag = services.log.subscription_lags().into_iter().map(|(id, lag)| Subscription {
+    let lags = services.log.subscription_lags();
+    let mut discards = services.node.discards.recent();
+    services.node.catalog.read(|catalog| {
+        for (id, lag) in lags.iter().filter(|(_, lag)| lag.recently_missed > 0) {
+            let name = catalog.subscription(*id).map(|row| row.name.clone());
+            discards.extend(name.map(|it| (Reason::SubscriptionMissed, it, lag.recently_missed)));
+        }
+    });
+    let discards = discards.into_iter().map(|(reason, name, count)| Discard {
+        reason: reason.name().to_owned(),
+        name,
+        count,
+    });
+    let lag = lags.into_iter().map(|(id, lag)| Subscription {
         subscription: id.0,
         records: lag.records,
         oldest_ms: lag.oldest_ms.unwrap_or(0),
@@ -62,6 +76,9 @@ async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) ->
     });
     let first = ActivityPart { subscriptions, attached, has_transactions, ..Default::default() };
     parts.send(ActivityPart { busy_us: busy_us(started), ..first }).await?;
+    for chunk in Vec::from_iter(discards).chunks(TOPICS_PER_PART) {
+        parts.send(ActivityPart { discards: chunk.to_vec(), ..ActivityPart::default() }).await?;
+    }
     for chunk in traffic.chunks(TOPICS_PER_PART) {
         parts.send(ActivityPart { traffic: chunk.to_vec(), ..ActivityPart::default() }).await?;
     }
@@ -186,6 +203,7 @@ fn read_page(
             id: id.0,
             end_offset,
             is_sparse,
+            expired_to: state.expired_to,
         });
     }
     Ok((partitions, last))

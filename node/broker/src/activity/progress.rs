@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::SubscriptionActivity;
+use super::missed::MissedRecords;
 
 /// Running consumers always have some lag, because they commit periodically. It counts only from
 /// this many records, and from the records that the topic receives in this time.
@@ -81,6 +82,7 @@ type Key = (String, Option<u64>);
 pub(super) struct GroupProgress {
     entries: HashMap<Key, Entry>,
     first_sample: Option<Instant>,
+    pub(super) missed: MissedRecords,
 }
 
 impl GroupProgress {
@@ -146,6 +148,7 @@ impl GroupProgress {
     /// Begins a sample, and forgets deleted objects.
     pub(super) fn begin(&mut self, at: Instant) {
         self.first_sample.get_or_insert(at);
+        self.missed.forget_old(at);
         self.entries.retain(|_, entry| at - entry.seen_at < FORGET_AFTER);
     }
 }

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_proto::node::activity_part::{Group, Partition, Queue};
+use kontiki_proto::node::activity_part::{Discard, Group, Partition, Queue};
 use kontiki_proto::node::{ActivityPart, ActivityRequest};
 use kontiki_queues::{BreakerState, Outcomes};
 use kontiki_shards::NameFilter;
+use kontiki_shards::discards::Reason;
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::NodeId;
 use kontiki_transactions::inspection::Oldest;
@@ -41,6 +42,9 @@ struct NodeReport {
     ranges: HashMap<u64, (u64, u64)>,
     /// Ids of the partitions in which not every offset has a record.
     sparse: HashSet<u64>,
+    /// The offset after the last record that retention has deleted, by partition id.
+    expired_to: HashMap<u64, u64>,
+    discards: Vec<Discard>,
     groups: Vec<Group>,
     /// Shards whose groups are all in `groups`.
     group_shards: Vec<u32>,
@@ -68,8 +72,9 @@ impl NodeReport {
             let counts = [one.records_in, one.bytes_in, one.records_out, one.bytes_out];
             self.traffic.insert(one.topic, counts);
         }
-        for Partition { topic, records, bytes, queue, id, end_offset, is_sparse } in part.partitions
-        {
+        for one in part.partitions {
+            self.expired_to.extend((one.expired_to > 0).then_some((one.id, one.expired_to)));
+            let Partition { topic, records, bytes, queue, id, end_offset, is_sparse, .. } = one;
             self.sparse.extend(is_sparse.then_some(id));
             if let Some(end) = end_offset {
                 self.ranges.insert(id, (end.saturating_sub(records), end));
@@ -84,6 +89,7 @@ impl NodeReport {
         let lag = part.subscriptions.into_iter();
         self.lag.extend(lag.map(|one| (one.subscription, (one.records, one.oldest_ms))));
         self.attached.extend(part.attached);
+        self.discards.extend(part.discards);
         self.groups.extend(part.groups);
         self.has_transactions |= part.has_transactions;
         self.group_shards.extend(part.group_shards);
@@ -250,6 +256,23 @@ impl Sample {
     /// may report on it.
     pub(super) fn range(&self, partition: u64) -> Option<(u64, u64)> {
         self.reports.values().filter_map(|report| report.ranges.get(&partition)).max().copied()
+    }
+
+    /// Returns the offset after the last record that retention has deleted in a partition.
+    pub(super) fn expired_to(&self, partition: u64) -> u64 {
+        *self.reports.values().filter_map(|it| it.expired_to.get(&partition)).max().unwrap_or(&0)
+    }
+
+    /// Returns the recent discards of all nodes, by reason and object.
+    pub(super) fn discards(&self) -> BTreeMap<(Reason, String), u64> {
+        let mut all = BTreeMap::new();
+        for Discard { reason, name, count } in self.reports.values().flat_map(|it| &it.discards) {
+            // A later release may have more reasons.
+            if let Some(reason) = Reason::ALL.into_iter().find(|it| it.name() == reason) {
+                *all.entry((reason, name.clone())).or_default() += count;
+            }
+        }
+        all
     }
 
     /// Returns the ids of the partitions in which not every offset has a record.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use kontiki_queues::BreakerState;
+use kontiki_shards::discards::Reason;
 use kontiki_transactions::State;
 use kontiki_transactions::admin::TransactionInfo;
 
@@ -49,6 +50,26 @@ impl VisibleActivity {
             self.transfer(queue),
         ];
         all.into_iter().flatten()
+    }
+
+    /// Returns the recent discards of the visible objects, with their names.
+    pub(super) fn discard_symptoms(&self) -> impl Iterator<Item = (&str, Symptom)> {
+        self.all.discards.iter().filter_map(|((reason, name), count)| {
+            let (kind, visible, evidence) = match reason {
+                Reason::QueueFull => (Kind::Full, &self.queues, Evidence::Refused),
+                Reason::PolicyDenied => (Kind::PolicyDenied, &self.queues, Evidence::Denied),
+                Reason::Overtaken => (Kind::Overtaken, &self.topics, Evidence::Requested),
+                Reason::SubscriptionMissed => {
+                    (Kind::SubscriptionMissed, &self.subscriptions, Evidence::Expired)
+                }
+                Reason::SubscriptionFilter => {
+                    (Kind::SubscriptionFilter, &self.subscriptions, Evidence::Skipped)
+                }
+                Reason::BindingFilter => (Kind::BindingFilter, &self.exchanges, Evidence::Unrouted),
+                Reason::GroupMissed | Reason::FeedSkipped => return None,
+            };
+            visible.allows(name).then(|| (name.as_str(), symptom(kind, *count, evidence)))
+        })
     }
 
     /// Explains why dead letters cannot reach their target, without revealing a hidden one.
@@ -138,12 +159,17 @@ impl GroupActivity {
     pub(crate) fn is_undecided(&self) -> bool {
         self.members > 0
             && self.topics.iter().any(|it| it.delay.may_be_longer)
-            && self.symptom().is_none()
+            && self.delay().is_none()
     }
 
-    /// Returns the reason why the group needs attention.
-    #[must_use]
-    pub fn symptom(&self) -> Option<Symptom> {
+    /// Returns the reasons why the group needs attention.
+    pub fn symptoms(&self) -> impl Iterator<Item = Symptom> + use<> {
+        let missed = self.topics.iter().map(|it| it.missed).sum();
+        let missed = (missed > 0).then(|| symptom(Kind::GroupMissed, missed, Evidence::Expired));
+        self.delay().into_iter().chain(missed)
+    }
+
+    fn delay(&self) -> Option<Symptom> {
         let lag = self.lag?;
         let stalled = self.topics.iter().filter_map(|it| Some((it.delay.stalled?, &it.topic)));
         let ((time, partition), topic) = stalled.max()?;

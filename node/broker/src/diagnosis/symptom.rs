@@ -33,9 +33,14 @@ kinds! {
         "Fix the consumers. Delivery resumes when a trial delivery succeeds.",
     QueueBehind "queue_behind" Queue "behind" "Queues that fall behind"
         "Add consumers, or make them faster.",
+    Full "full" Queue "full" "Full queues"
+        "Add consumers, or raise `length_max` or `bytes_max`.",
     Dropping "dropping" Queue "drops messages" "Dropped messages"
         "Add consumers or raise the limits of the queue. To keep such messages, set \
          `dead_letter`.",
+    PolicyDenied "policy_denied" Queue "denies a topic" "Queues that deny an SNS topic"
+        "Allow the topic in the queue's policy, or unsubscribe the queue. To keep such messages, \
+         give the subscription a `RedrivePolicy`.",
     DeadLetters "dead_letters" Queue "dead letters" "Dead letters"
         "Inspect them to see why they failed. Fix the cause, then redrive or delete them.",
     Stuck "stuck" Queue "transfer stuck" "Stuck dead letters"
@@ -51,9 +56,24 @@ kinds! {
          members and reset the offset.",
     GroupBehind "group_behind" Group "behind" "Groups that are behind"
         "Add members, up to one for each partition, or make them faster.",
+    GroupMissed "group_missed" Group "missed records" "Groups that have missed records"
+        "Send the records again if they are needed, and raise the topic's retention. Then start \
+         the consumers, or reset or delete the group.",
     Subscription "subscription" Subscription "behind" "Subscriptions that are behind"
         "Start or check its consumer, or remove it with `kontiki subscription delete`. For a \
          feed, `kontiki subscription describe` shows the cause.",
+    SubscriptionMissed "subscription_missed" Subscription "missed records"
+        "Subscriptions that have missed records"
+        "Send the records again if they are needed, and raise the topic's retention. Start the \
+         consumer, or for a feed, run `kontiki subscription describe`.",
+    SubscriptionFilter "subscription_filter" Subscription "filter fails" "Failing filters"
+        "Correct the filter, and test for optional fields with `has()`. The skipped records stay \
+         in their topic.",
+    BindingFilter "binding_filter" Exchange "filter fails" "Failing binding filters"
+        "Correct the filters of its bindings and of the exchanges bound to it, and test for \
+         optional fields with `has()`.",
+    Overtaken "overtaken" Topic "readers missed records" "Readers that retention has overtaken"
+        "Raise the topic's retention, or make its readers faster.",
     Transaction "transaction" Transaction "open" "Open transactions"
         "Check its client, or end it with `kontiki transaction abort`. Ask the application \
          before you abort a prepared one.",
@@ -106,6 +126,12 @@ pub(super) enum Evidence {
     BreakerHalfOpen,
     Growth(u64),
     Dropped,
+    Refused,
+    Denied,
+    Expired,
+    Requested,
+    Skipped,
+    Unrouted,
     DeadLetters,
     TargetMissing(String),
     TargetFull(String),
@@ -164,6 +190,19 @@ impl Symptom {
             Evidence::Growth(by) => format!("The backlog grew by {by} in 5 min, to {messages}."),
             Evidence::Dropped => format!(
                 "The queue recently dropped {messages}: expired, rejected, or over a limit."
+            ),
+            Evidence::Refused => format!("The queue recently refused {messages}."),
+            Evidence::Denied => format!("The queue's policy recently denied {messages}."),
+            Evidence::Expired => format!("Retention deleted {records} before they were processed."),
+            Evidence::Requested => {
+                format!("Readers asked for {records} that retention had deleted.")
+            }
+            Evidence::Skipped => {
+                format!("The filter recently failed on {records}, and skipped them.")
+            }
+            Evidence::Unrouted => format!(
+                "Binding filters recently failed {}, so their queues got no copy.",
+                plural(self.count, "time")
             ),
             Evidence::DeadLetters => {
                 format!("The queue has {}.", plural(self.count, "dead letter"))

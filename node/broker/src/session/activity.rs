@@ -53,6 +53,7 @@ impl Session {
             all,
             topics,
             queues,
+            exchanges: visible(&[Kind::Exchange]),
             subscriptions,
             redacted_subscriptions,
             groups,

@@ -8,7 +8,9 @@ use kontiki_access::{Kind, Right};
 use kontiki_events::visibility::{EventKey, Visibilities};
 use kontiki_log::subscriptions::NewSubscription;
 use kontiki_shards::{Error, boxed, validation};
-use kontiki_transactions::feeds::{CreateFeed, FeedInfo, FeedOwner, FeedPartition, NewFeed};
+use kontiki_transactions::feeds::{
+    CreateFeed, FeedFilter, FeedInfo, FeedOwner, FeedPartition, NewFeed,
+};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -84,6 +86,24 @@ impl Session {
     pub async fn set_feed_label(&self, name: &str, label: String) -> Result<(), Error> {
         let call = self.caller.start(Verb::SetFeedLabel, name)?;
         let result = self.services.feeds.set_label(name, label).await;
+        call.finish(result)
+    }
+
+    /// Replaces the filters of a feed, which keeps its positions.
+    ///
+    /// # Errors
+    /// The client is not an administrator, the feed does not exist, or a filter is invalid.
+    #[boxed]
+    pub async fn set_feed_filter(&self, change: FeedFilter) -> Result<(), Error> {
+        let name = change.name.clone();
+        let call = self.caller.start(Verb::SetFeedFilter, &name)?;
+        // A wider filter copies more records with the permissions of the feed's owner.
+        let result = if self.client().may_do_everything() {
+            self.services.feeds.set_filter(change).await
+        } else {
+            Err(self
+                .denied(format_args!("change the filter of a feed: use the role administrator")))
+        };
         call.finish(result)
     }
 

@@ -208,6 +208,13 @@ impl Session {
         self.services.node.supports(level)
     }
 
+    /// Whether an AMQP declaration puts this queue of another protocol under policies.
+    #[must_use]
+    pub fn is_adoptable(&self, queue: u64) -> bool {
+        let first = self.services.node.catalog.read(|it| it.cluster()?.adopts_from);
+        self.has_feature_level(FeatureLevel::OWNED_DEFINITIONS) && queue >= first.unwrap_or(0)
+    }
+
     /// Returns a unique name that cannot be guessed.
     #[must_use]
     pub fn unique_name(&self) -> String {
@@ -243,7 +250,7 @@ impl Session {
         let client = self.client();
         match key.component {
             Component::Permission => client.allowed_on(Right::Describe, Scope::Access),
-            Component::Global => client.allowed_on(Right::Alter, Scope::Cluster),
+            Component::Global | Component::Owner => client.allowed_on(Right::Alter, Scope::Cluster),
             Component::Stream => {
                 client.allowed(Right::Describe, Kind::Topic, &host::native(&key.host, &key.name))
             }
@@ -262,6 +269,7 @@ impl Session {
             Component::Limit => ("limit", &key.name),
             Component::Stream => ("stream", &key.name),
             Component::Global => ("global", &key.name),
+            Component::Owner => ("owner", &key.name),
         };
         let detail = || format!("component={component} vhost={:?} value={value}", key.host);
         Call::new(&self.caller, verb, name, detail).ensure(self.check_change(verb, key))
@@ -289,6 +297,7 @@ impl Session {
             | Component::Policy
             | Component::OperatorPolicy
             | Component::Limit
+            | Component::Owner
             | Component::Global => self.caller.authorize_for(verb, Right::Alter, Kind::Cluster, ""),
         }
     }
@@ -302,6 +311,10 @@ fn needs_backtracking(Parameter { key, value }: &Parameter) -> Result<bool, Erro
             let policy: Value = serde_json::from_str(value).unwrap_or_default();
             Ok(Pattern::new(policy["pattern"].as_str().unwrap_or_default())?.needs_backtracking())
         }
-        Component::Host | Component::Limit | Component::Stream | Component::Global => Ok(false),
+        Component::Host
+        | Component::Limit
+        | Component::Stream
+        | Component::Global
+        | Component::Owner => Ok(false),
     }
 }

@@ -1,5 +1,7 @@
 //! Findings on consumers that misbehave, and their absence for healthy ones.
 
+mod discards;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

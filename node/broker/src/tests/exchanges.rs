@@ -234,6 +234,10 @@ async fn binding_filters_select_messages_and_are_validated_on_bind() {
     assert_eq!(copies(&publish(&node, "all", sent.to_vec()).await), [0, 1, 0]);
     assert_eq!(bodies(&node, "a").await, ["{\"n\": 2}"]);
     assert_eq!(node.metric("broker_binding_filter_errors_total"), 1);
+    let found = node.session.diagnose(&Default::default()).await.expect("a diagnosis").findings;
+    assert!(
+        found.iter().any(|it| (it.symptom.kind.name(), &*it.name) == ("binding_filter", "all"))
+    );
     let (listed, more) = node.session.list_bindings(&BindingQuery::default()).expect("a page");
     assert_eq!((listed[0].spec.clone(), more), (with(Language::Cel, "body.n > 1"), false));
 

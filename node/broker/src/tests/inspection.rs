@@ -7,7 +7,7 @@ use kontiki_storage::memory::Disk;
 use super::node::{TestNode, eventually, node, node_of_release};
 use crate::inspection::{Deleted, GROUPS_MAX, IDS_MAX, QueueScan};
 use crate::queues::{Action, DeliveryState, Language, NewMessage, Redrive, Settle, offset_of};
-use crate::{Code, FeatureLevel, Options, testing};
+use crate::{Code, FeatureLevel, Listener, Options, Protocol, testing};
 
 fn numbered(numbers: std::ops::Range<u32>) -> Vec<NewMessage> {
     let body = |number: u32| Bytes::from(format!("{{\"n\": {number}}}"));
@@ -103,6 +103,19 @@ async fn a_scan_reports_states_and_filter_errors_and_refuses_bad_input() {
         assert_eq!(node.session.scan_queue(invalid).await.unwrap_err().code, Code::INVALID_FIELD);
     }
     assert_eq!(node.session.summarize_queue(policy).await.unwrap_err().code, Code::INVALID_FIELD);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_filter_sees_an_amqp_property_under_its_plain_name() {
+    let node = dead_letter_queue().await;
+    let headers = vec![kontiki_records::Header::new("kontiki.amqp.correlation-id", "c-7")];
+    let amqp =
+        node.broker.session(Listener::unnamed(Protocol::Amqp), node.session.client().clone());
+    let messages = vec![NewMessage::default(), NewMessage { headers, ..NewMessage::default() }];
+    let timeout = std::time::Duration::from_secs(5);
+    amqp.send(crate::queues::Send { queue: "dead".to_owned(), messages, timeout }).await.unwrap();
+    let page = node.session.scan_queue(scan("headers['correlation-id'] == 'c-7'")).await.unwrap();
+    assert_eq!((page.messages.len(), page.filter_errors), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -119,7 +119,8 @@ async fn redrives_support_filters_dry_runs_and_header_changes() {
         .await;
     assert_eq!((task.progress.moved, task.target.as_deref()), (1, Some("jobs")));
     let received = node.receive("jobs", 9, 10_000).await;
-    assert_eq!(received[0].headers, [Header::new("shape", "round")]);
+    assert_eq!(received[0].headers[0].name, "kontiki.dlq.message-id");
+    assert_eq!(received[0].headers[1..], [Header::new("shape", "round")]);
     let listed = node.session.redrives("dead").await.expect("the queue exists");
     let numbers: Vec<u64> = listed.iter().map(|task| task.number).collect();
     assert_eq!(numbers, [6, 5, 4, 3, 2, 1]);

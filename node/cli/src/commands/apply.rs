@@ -3,7 +3,9 @@
 
 mod file;
 mod report;
+mod sections;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -15,11 +17,13 @@ use serde_json::{Value, json};
 use self::file::File;
 use super::output::{self, counted};
 use super::{CommandError, Globals};
+use crate::invocation::destructive;
 
 /// Make topics, queues, exchanges, schemas and rules match a file
 ///
 /// The whole file is validated before the first change. A setting that the file omits is reset to
-/// its default. Requires the role `administrator`.
+/// its default. A file that begins with `owner = "NAME"` owns the objects that it defines. Requires
+/// the role `administrator`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Example file:
@@ -41,7 +45,7 @@ pub struct ApplyArgs {
     /// Validate the file and show the changes, without making them
     #[arg(long)]
     dry_run: bool,
-    /// Also delete the objects that the file does not define
+    /// Also delete the objects that the file does not define; with an owner, only its own
     #[arg(long)]
     prune: bool,
     /// With --prune: delete only objects whose names start with this prefix
@@ -94,12 +98,17 @@ pub(super) async fn export(args: ExportArgs, globals: &Globals) -> Result<(), Co
 }
 
 pub(super) async fn run(args: ApplyArgs, globals: &Globals) -> Result<(), CommandError> {
-    let file = File::read(&args.file)?;
+    let (file, definitions) = File::read(&args.file)?;
     let mut request = latest::PlanDefinitionsRequest::default();
-    request.definitions = file.definitions().map(Definition::to_json).collect();
-    if args.prune && request.definitions.is_empty() && args.prefix.is_none() {
-        let text = "the file defines nothing, so --prune would delete everything: add --prefix";
-        return Err(CommandError::usage(text));
+    request.definitions = definitions;
+    // An owner's rules and bindings are deleted even without --prune.
+    let deletes = args.prune || !request.definitions.is_empty();
+    if file.is_empty() && deletes && args.prefix.is_none() {
+        return Err(CommandError::usage(if args.prune {
+            "the file defines nothing, so --prune would delete everything: add --prefix"
+        } else {
+            "the file defines nothing: to delete its owner's objects, add --prune and --prefix"
+        }));
     }
     request.prune = args.prune.then(|| scope(args.kind, args.prefix));
     let admin = globals.client()?.admin().latest();
@@ -134,8 +143,20 @@ fn require_consent(
         (deleted > 0).then(|| format!("deletes {}", counted(deleted, "object"))),
         (lossy > 0).then(|| format!("can drop data of {}", counted(lossy, "object"))),
     ];
-    let effects: Vec<String> = effects.into_iter().flatten().collect();
+    let commands: BTreeSet<_> = changes.iter().filter_map(equivalent_command).collect();
+    let others = commands.into_iter().filter_map(destructive::effect_of).map(str::to_owned);
+    let effects: Vec<String> = effects.into_iter().flatten().chain(others).collect();
     if effects.is_empty() { Ok(()) } else { globals.confirm(&effects.join(" and ")) }
+}
+
+/// Returns the command that makes the same change, if that is destructive without dropping data.
+fn equivalent_command(change: &latest::DefinitionChange) -> Option<&'static str> {
+    let adds_partitions = change.differences.iter().any(|line| line.starts_with("partitions: "));
+    match change.action.as_str() {
+        "update" if adds_partitions => Some("topic add-partitions"),
+        "create" if change.object.starts_with("rule deny ") => Some("rule deny"),
+        _ => None,
+    }
 }
 
 async fn execute(

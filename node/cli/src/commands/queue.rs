@@ -204,7 +204,7 @@ pub struct ReleaseArgs {
     #[arg(long)]
     failed: bool,
     /// Do not count the delivery as an attempt, because processing never started
-    #[arg(long, conflicts_with_all = ["failed", "delay_ms"])]
+    #[arg(long, conflicts_with = "failed")]
     unattempted: bool,
     /// Error class, which selects the queue's backoff.class.NAME setting
     #[arg(long, default_value = "", hide_default_value = true, requires = "failed")]

@@ -159,6 +159,7 @@ async fn describe(admin: &Admin, subscription: String, json: bool) -> Result<(),
                 "offset": one.offset,
                 "end_offset": one.end_offset,
                 "lag": lag(one),
+                "missed": one.missed,
                 "error": (!one.error.is_empty()).then_some(&one.error),
             })
         });
@@ -179,7 +180,15 @@ async fn describe(admin: &Admin, subscription: String, json: bool) -> Result<(),
         row
     });
     let head = ["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "ERROR"];
-    output::table(&head, &rows.collect::<Vec<_>>())
+    output::table(&head, &rows.collect::<Vec<_>>())?;
+    for one in feed.partitions.iter().filter(|one| one.missed > 0) {
+        let (records, topic) = (output::counted(one.missed, "record"), &one.topic);
+        output::line(&format!(
+            "Retention deleted {records} of {topic}/{} that the feed had not copied",
+            one.partition
+        ))?;
+    }
+    Ok(())
 }
 
 async fn list(admin: &Admin, prefix: String, lag: bool, json: bool) -> Result<(), CommandError> {

@@ -49,6 +49,11 @@ pub(super) const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("user password", &[], "revokes the current password"),
 ];
 
+/// Returns the effect of a command, for another command that makes the same change.
+pub fn effect_of(command: &str) -> Option<&'static str> {
+    COMMANDS.iter().find(|(name, ..)| *name == command).map(|(.., effect)| *effect)
+}
+
 pub(super) fn effect(invocation: &Invocation) -> Option<&'static str> {
     if invocation.has("--dry-run") || invocation.has("--cancel") {
         return None;

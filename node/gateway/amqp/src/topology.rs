@@ -12,14 +12,17 @@
 //! | `exchange`, `binding` | exchanges and bindings |
 //! | `tables`, `validation`, `settings` | arguments: JSON form, validation, mapping to settings |
 //! | `policy`, `apply` | policies, and applying them to settings |
+//! | `adoption`, `file` | declarations of queues that other protocols or `kontiki apply` create |
 //! | `maintenance` | background cleanup after crashes |
 
+mod adoption;
 mod apply;
 mod binding;
 mod declare;
 mod delete;
 mod error;
 mod exchange;
+mod file;
 mod host;
 mod hosts;
 mod maintenance;
@@ -31,10 +34,12 @@ mod validation;
 
 pub use kontiki_broker::host::local;
 
+pub use self::adoption::with_policy;
 pub use self::binding::{Binding, Destination};
 pub use self::declare::{DeclareQueue, DeclaredQueue};
 pub use self::error::AmqpError;
 pub use self::exchange::DeclareExchange;
+pub use self::file::{DeclaredSettings, declared_settings, file_declaration};
 pub use self::host::VirtualHost;
 pub use self::hosts::{Hosts, is_remote_guest};
 pub use self::policy::{EffectivePolicy, Policies, Policy};

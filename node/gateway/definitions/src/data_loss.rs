@@ -7,7 +7,7 @@ use kontiki_state::queue::{
 use kontiki_state::settings::{Overrides, UNLIMITED};
 
 /// Whether a limit becomes stricter.
-fn is_lowered(old: i64, new: i64) -> bool {
+pub(crate) fn is_lowered(old: i64, new: i64) -> bool {
     new != UNLIMITED && (old == UNLIMITED || new < old)
 }
 

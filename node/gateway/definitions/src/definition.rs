@@ -1,19 +1,16 @@
 //! The definition of an object of any kind.
 
-use std::collections::BTreeMap;
-
 use kontiki_broker::Error;
-use kontiki_state::catalog::Catalog;
+use kontiki_state::catalog::{Catalog, host};
 use serde::{Deserialize, Deserializer, Serialize, de};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::edit::{Edit, Object, Refusal, invalid};
-use crate::kinds;
+use crate::{kinds, ownership};
 
 macro_rules! definitions {
     ($($variant:ident $name:literal $type:ty,)*) => {
-        /// The names of the kinds. An object depends only on those of its own or an earlier kind.
-        pub const KINDS: &[&str] = &[$($name),*];
+        const NAMES: &[&str] = &[$($name),*];
 
         /// The definition of one object. It serializes as its fields, without its kind.
         #[derive(Debug, Clone, Serialize)]
@@ -44,7 +41,7 @@ macro_rules! definitions {
                 match self { $(Self::$variant(object) => &**object,)* }
             }
 
-            fn all(catalog: &Catalog) -> Vec<Self> {
+            pub(crate) fn all(catalog: &Catalog) -> Vec<Self> {
                 let mut all = Vec::new();
                 $(all.extend(<$type>::all(catalog).into_iter().map(Box::new).map(Self::$variant));)*
                 all
@@ -53,7 +50,12 @@ macro_rules! definitions {
     };
 }
 
+/// The kinds that a file can have. An object depends only on those of its own or an earlier kind.
+pub const KINDS: &[&str] = NAMES.split_at(1).1;
+
 definitions! {
+    // Only a plan has this kind.
+    Ownership "ownership" ownership::Record,
     Parameter "parameter" kinds::parameter::Parameter,
     Subject "subject" kinds::subject::Subject,
     Schema "schema" kinds::schema::Schema,
@@ -81,12 +83,7 @@ impl Definition {
     /// # Errors
     /// The text is not a definition.
     pub fn from_json(text: &str) -> Result<Self, Error> {
-        let parsed = serde_json::from_str(text).and_then(|mut members: BTreeMap<String, Value>| {
-            let only = members.pop_first().filter(|_| members.is_empty());
-            let (kind, fields) = only.ok_or_else(|| de::Error::custom("expected one member"))?;
-            Self::read(&kind, fields)
-        });
-        parsed.map_err(|error| invalid(format!("invalid definition: {error}")).error)
+        ownership::from_json(text)?.0.ok_or_else(|| invalid("invalid definition: no kind").error)
     }
 
     /// Returns a text that identifies the object, such as "queue jobs".
@@ -111,6 +108,22 @@ impl Definition {
     pub(crate) fn missing_target(&self, catalog: &Catalog) -> Option<String> {
         self.object().missing_target(catalog)
     }
+
+    /// Returns the titles of the objects without which this one is deleted or stops working.
+    pub(crate) fn needs(&self) -> Vec<String> {
+        let mut needs = self.object().needs();
+        if matches!(self, Self::Parameter(_) | Self::Topic(_) | Self::Queue(_) | Self::Exchange(_))
+        {
+            let name = self.object().name();
+            let (vhost, _) = host::split(&name);
+            needs.extend((vhost != host::DEFAULT).then(|| format!("parameter vhost {vhost:?}")));
+        }
+        needs
+    }
+
+    pub(crate) fn likenesses(&self) -> Vec<String> {
+        self.object().likenesses()
+    }
 }
 
 /// Selects objects. The default selects all.
@@ -123,16 +136,16 @@ pub struct Scope {
 }
 
 impl Scope {
-    pub(crate) fn select(&self, catalog: &Catalog) -> Result<Vec<Definition>, Error> {
+    pub(crate) fn check(&self) -> Result<(), Error> {
         if let Some(kind) = self.kinds.iter().find(|kind| !KINDS.contains(&kind.as_str())) {
             let expected = format!("one of {}", KINDS.join(", "));
             return Err(Error::invalid("kind", format_args!("{kind:.64}"), &expected));
         }
-        let mut all = Definition::all(catalog);
-        all.retain(|one| {
-            (self.kinds.is_empty() || self.kinds.iter().any(|kind| kind == one.kind()))
-                && one.object().name().starts_with(&self.prefix)
-        });
-        Ok(all)
+        Ok(())
+    }
+
+    pub(crate) fn contains(&self, one: &Definition) -> bool {
+        (self.kinds.is_empty() || self.kinds.iter().any(|kind| kind == one.kind()))
+            && one.object().name().starts_with(&self.prefix)
     }
 }

@@ -41,6 +41,17 @@ pub(crate) trait Object {
     fn missing_target(&self, _: &Catalog) -> Option<String> {
         None
     }
+
+    /// Returns the titles of the objects that it names, and whose deletion the catalog permits.
+    fn needs(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// For a kind without names, where an edit makes a new object: returns parts of the identity,
+    /// one of which the object shares with its form before an edit.
+    fn likenesses(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// The reason why a definition cannot be applied.
@@ -134,6 +145,11 @@ impl Edit {
             let call = Box::pin(call(session));
             Box::pin(async move { call.await.map(drop) })
         }));
+    }
+
+    pub(crate) fn move_last_step_first(&mut self) {
+        self.commands.rotate_right(1);
+        self.calls.rotate_right(1);
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -82,7 +82,9 @@ fn scope_from_wire(scope: v1::DefinitionScope) -> Scope {
     Scope { kinds: scope.kinds, prefix: scope.prefix }
 }
 
-fn change_to_wire(Change { index, definition, report }: Change) -> v1::DefinitionChange {
+fn change_to_wire(change: Change) -> v1::DefinitionChange {
+    let json = change.to_json();
+    let Change { index, definition, report, .. } = change;
     let action = match index {
         None => "delete",
         Some(_) if report.is_new => "create",
@@ -90,7 +92,7 @@ fn change_to_wire(Change { index, definition, report }: Change) -> v1::Definitio
     };
     let mut wire = v1::DefinitionChange::default();
     (wire.action, wire.index, wire.differences) = (action.to_owned(), index, report.differences);
-    (wire.object, wire.definition) = (definition.title(), definition.to_json());
+    (wire.object, wire.definition) = (definition.title(), json);
     (wire.data_loss, wire.warnings) = (report.data_loss, report.warnings);
     wire
 }

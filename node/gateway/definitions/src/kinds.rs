@@ -15,16 +15,28 @@ pub(crate) mod subject;
 pub(crate) mod subscription;
 pub(crate) mod topic;
 
-use kontiki_state::catalog::{Catalog, Labels, Topic, host};
+use kontiki_state::catalog::{Catalog, FeatureLevel, Labels, Topic, host};
 use serde_json::Value;
 
 use crate::edit::{Refusal, invalid};
 
 /// The label in which the AMQP gateway stores a client's declaration.
-const DECLARATION: &str = "amqp.declared";
+const DECLARATION: &str = kontiki_broker::topics::adoption::LABEL;
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// Refuses what nodes without [`FeatureLevel::OWNED_DEFINITIONS`] cannot store.
+pub(crate) fn require_level(what: &str, catalog: &Catalog) -> Result<(), Refusal> {
+    let needed = FeatureLevel::OWNED_DEFINITIONS;
+    if catalog.cluster().is_some_and(|cluster| cluster.feature_level >= needed) {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "{what} needs feature level {needed}: upgrade all nodes, then run `kontiki cluster \
+         raise-feature-level`"
+    )))
 }
 
 /// Returns a member of the AMQP declaration in `labels`, or null.

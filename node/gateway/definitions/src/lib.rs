@@ -9,16 +9,20 @@
 //! * `handler`: the gRPC calls, including the one that declares a mirror with Kafka's configs
 //! * `definition`: an object of any kind; `kinds`: one module for each; `texts`: maps of settings
 //! * `edit`: the steps for one object; `planner`: those for all; `data_loss`: their risks
+//! * `ownership`: the owners of objects; `pruning`: those a file omits; `contents`: their sizes
 
 // The broker's futures are deeply nested.
 #![recursion_limit = "256"]
 
+mod contents;
 mod data_loss;
 mod definition;
 mod edit;
 mod handler;
 mod kinds;
+mod ownership;
 mod planner;
+mod pruning;
 mod texts;
 
 #[cfg(test)]
@@ -33,7 +37,8 @@ pub use self::definition::{Definition, KINDS, Scope};
 use self::edit::Edit;
 pub use self::edit::Report;
 pub use self::handler::Handler;
-pub use self::planner::{Change, Problem};
+pub use self::ownership::Owner;
+pub use self::planner::{BYTES_MAX, Change, DEFINITIONS_MAX, Problem};
 
 /// The changes that definitions need, or else their problems.
 pub type Plan = Result<Vec<Change>, Vec<Problem>>;
@@ -49,12 +54,16 @@ pub fn export<'a>(
     Box::pin(async move {
         let catalog = copy(session).await?;
         Error::check_restored(&catalog)?;
-        blocking::run(|| scope.select(&catalog))
+        scope.check()?;
+        let mut all = blocking::run(|| Definition::all(&catalog));
+        all.retain(|one| scope.contains(one));
+        Ok(all)
     })
 }
 
 /// Returns the changes that make the cluster match `definitions`, which are JSON texts, or else
-/// their problems. Objects in `prune` without a definition are deleted.
+/// their problems. One text may name their [`Owner`]. The objects in `prune` that have the same
+/// owner and no definition are deleted.
 ///
 /// # Errors
 /// As [`export`].
@@ -65,7 +74,12 @@ pub fn plan<'a>(
 ) -> BoxFuture<'a, Result<Plan, Error>> {
     Box::pin(async move {
         let mut catalog = copy(session).await?;
-        blocking::run(|| planner::run(session, &mut catalog, definitions, prune))
+        let mut plan =
+            blocking::run(move || planner::run(session, &mut catalog, definitions, prune))?;
+        if let Ok(changes) = &mut plan {
+            contents::describe(session, changes).await;
+        }
+        Ok(plan)
     })
 }
 
@@ -106,10 +120,13 @@ async fn run_edit(
 
 async fn current_edit(session: &Session, json: &str, is_deletion: bool) -> Result<Edit, Error> {
     // A denial takes precedence over an invalid definition.
-    let definition = Definition::from_json(json);
-    let is_slow = matches!(definition, Ok(Definition::Schema(_) | Definition::Parameter(_)));
+    let parsed = ownership::from_json(json);
+    let is_slow = matches!(parsed, Ok((Some(Definition::Schema(_) | Definition::Parameter(_)), _)));
     let edit = move |catalog: &Catalog| {
-        if is_deletion { definition?.deletion(catalog) } else { definition?.edit(catalog) }
+        let (definition, owner) = parsed?;
+        let definition = definition.ok_or_else(|| edit::invalid("invalid definition: no kind"))?;
+        let steps = if is_deletion { ownership::deletion } else { ownership::edit };
+        steps(&definition, owner.as_ref(), catalog)
     };
     let edit = if is_slow {
         // Schemas and patterns must not be compiled under the catalog's lock.

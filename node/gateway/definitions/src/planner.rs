@@ -14,7 +14,13 @@ use kontiki_storage::id::LogIndex;
 use crate::definition::{Definition, Scope};
 use crate::edit::{Edit, Refusal, Report, at, invalid};
 use crate::kinds::schema::comparison::check_enforceable;
+use crate::ownership::{self, Owner};
+use crate::pruning::{self, Omitted};
 
+/// Maximum number of definitions in a plan.
+pub const DEFINITIONS_MAX: usize = 100_000;
+/// Maximum total size of the definitions in a plan.
+pub const BYTES_MAX: usize = 32 << 20;
 /// Maximum number of problems that a plan reports.
 const PROBLEMS_MAX: usize = 100;
 /// Maximum length of a problem's message, which can quote the definition.
@@ -29,6 +35,15 @@ pub struct Change {
     pub definition: Definition,
     /// The description of the change.
     pub report: Report,
+    owner: Option<Owner>,
+}
+
+impl Change {
+    /// Returns the text to pass to [`apply`](crate::apply).
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        ownership::to_json(&self.definition, self.owner.as_ref())
+    }
 }
 
 /// The reason why a definition cannot be applied.
@@ -48,6 +63,7 @@ type Entry = (Option<u32>, Definition);
 struct Planner<'a> {
     session: &'a Session,
     catalog: &'a mut Catalog,
+    owner: Option<Owner>,
     changes: Vec<Change>,
     problems: Vec<Problem>,
 }
@@ -58,24 +74,26 @@ pub(crate) fn run(
     definitions: &[String],
     prune: Option<&Scope>,
 ) -> Result<Result<Vec<Change>, Vec<Problem>>, Error> {
-    let existing = prune.map(|scope| scope.select(catalog)).transpose()?.unwrap_or_default();
-    let mut planner = Planner { session, catalog, changes: Vec::new(), problems: Vec::new() };
-    let (mut wanted, mut titles) = (Vec::new(), BTreeSet::new());
-    for (index, text) in (0..).map(Some).zip(definitions) {
-        match Definition::from_json(text) {
-            Ok(definition) if titles.insert(definition.title()) => wanted.push((index, definition)),
-            Ok(definition) => {
-                let refusal = invalid("it is defined twice: remove one definition");
-                planner.refuse(index, &definition.title(), refusal);
-            }
-            Err(error) => planner.refuse(index, "request", error.into()),
-        }
+    prune.map(Scope::check).transpose()?;
+    let bytes: usize = definitions.iter().map(String::len).sum();
+    // One more text can name the owner.
+    if definitions.len() > DEFINITIONS_MAX + 1 || bytes > BYTES_MAX {
+        let size = format_args!("{} definitions in {bytes} bytes", definitions.len());
+        let expected = format!("at most {DEFINITIONS_MAX} in {BYTES_MAX} bytes: split it");
+        return Err(Error::invalid("the request", size, &expected));
     }
-    let wanted = in_creation_order(wanted);
+    let (changes, problems) = (Vec::new(), Vec::new());
+    let mut planner = Planner { session, catalog, owner: None, changes, problems };
+    let (wanted, titles) = planner.read(definitions);
+    let Omitted { deleted, kept } =
+        Omitted::new(planner.catalog, &titles, planner.owner.as_ref(), prune);
     wanted.iter().for_each(|entry| planner.add(entry));
     if planner.problems.is_empty() {
-        let unwanted = existing.into_iter().filter(|one| !titles.contains(&one.title()));
-        planner.prune(unwanted.map(|one| (None, one)).collect(), &wanted);
+        planner.prune(deleted.into_iter().map(|one| (None, one)).collect(), &wanted);
+        let Planner { changes, owner, catalog, .. } = &mut planner;
+        for (title, reason) in pruning::describe_kept(changes, &kept, owner.as_ref(), catalog) {
+            planner.refuse(None, &format!("cannot delete {title}"), invalid(reason));
+        }
     }
     let Planner { catalog, mut changes, mut problems, .. } = planner;
     for change in changes.iter_mut().filter(|change| change.index.is_some()) {
@@ -87,15 +105,39 @@ pub(crate) fn run(
 }
 
 impl Planner<'_> {
+    /// Returns the definitions and their titles, and stores their owner.
+    fn read(&mut self, texts: &[String]) -> (Vec<Entry>, BTreeSet<String>) {
+        let (mut wanted, mut titles) = (Vec::new(), BTreeSet::new());
+        for (index, text) in (0..).map(Some).zip(texts) {
+            match ownership::from_json(text) {
+                Ok((Some(one), None)) if titles.insert(one.title()) => wanted.push((index, one)),
+                Ok((Some(one), None)) => {
+                    let refusal = invalid("it is defined twice: remove one definition");
+                    self.refuse(index, &one.title(), refusal);
+                }
+                Ok((None, Some(owner))) if self.owner.is_none() => self.owner = Some(owner),
+                Ok(_) => self.refuse(index, "request", invalid("name the owner once, by itself")),
+                Err(error) => self.refuse(index, "request", error.into()),
+            }
+        }
+        if let Some(Err(refusal)) = self.owner.as_ref().map(|owner| owner.check(self.catalog)) {
+            self.refuse(None, "owner", refusal);
+            wanted.clear();
+        }
+        (in_creation_order(wanted), titles)
+    }
+
     fn add(&mut self, (index, definition): &Entry) {
+        let owner = self.owner.as_ref();
         let (edit, verb) = match index {
-            Some(_) => (definition.edit(self.catalog), ""),
-            None => (definition.deletion(self.catalog), "cannot delete "),
+            Some(_) => (ownership::edit(definition, owner, self.catalog), ""),
+            None => (ownership::deletion(definition, owner, self.catalog), "cannot delete "),
         };
         match edit.and_then(|mut edit| self.simulate(&mut edit).map(|()| edit)) {
             Ok(edit) if edit.is_empty() => {}
             Ok(Edit { report, .. }) => {
-                self.changes.push(Change { index: *index, definition: definition.clone(), report });
+                let (definition, owner) = (definition.clone(), self.owner.clone());
+                self.changes.push(Change { index: *index, definition, report, owner });
             }
             Err(refusal) => self.refuse(*index, &format!("{verb}{}", definition.title()), refusal),
         }
@@ -154,6 +196,9 @@ impl Planner<'_> {
             if let Some(feed) = &create.feed {
                 CompiledFilter::new(&feed.events)?;
             }
+        } else if let Command::SetFeedFilter(change) = command {
+            subscriptions::check_filter(change.filter.as_ref())?;
+            CompiledFilter::new(&change.events)?;
         } else if let Command::AddRule { rule } = command {
             access::check_rule(rule, self.catalog).map_err(at("name"))?;
         } else if let Command::Kafka(command) = command

@@ -1,8 +1,11 @@
 //! Plans and applies definitions on nodes in memory. `tests/protocols/definitions.py` covers the
 //! command line, and the objects that third-party clients create.
 
+mod declarations;
 mod feeds;
+mod owners;
 mod policies;
+mod sequences;
 
 use kontiki_broker::access::Credentials;
 use kontiki_broker::schemas::{ConfigChange, Mode};
@@ -24,6 +27,17 @@ fn texts(file: &str) -> Vec<String> {
     all.map(|definition| definition.to_string()).collect()
 }
 
+/// Returns the texts of a file with an owner.
+fn owned(name: &str, file: &str) -> Vec<String> {
+    let owner = Owner { name: name.to_owned(), previous: None };
+    texts(file).into_iter().chain([owner.to_json()]).collect()
+}
+
+/// Returns the message of the first problem.
+async fn refusal(session: &Session, texts: &[String], prune: Option<&Scope>) -> String {
+    plan(session, texts, prune).await.unwrap().unwrap_err().remove(0).message
+}
+
 async fn exported(session: &Session) -> Vec<String> {
     export(session, &Scope::default()).await.unwrap().iter().map(Definition::to_json).collect()
 }
@@ -31,9 +45,9 @@ async fn exported(session: &Session) -> Vec<String> {
 /// Applies definitions, and checks that a retry of each call and a second plan change nothing.
 async fn converge(session: &Session, texts: &[String], prune: Option<&Scope>) -> Vec<Change> {
     let changes = plan(session, texts, prune).await.unwrap().unwrap();
-    for Change { index, definition, report } in &changes {
+    for change @ Change { index, report, .. } in &changes {
         for is_lossy in [!report.data_loss.is_empty(), false] {
-            apply(session, &definition.to_json(), index.is_none(), is_lossy).await.unwrap();
+            apply(session, &change.to_json(), index.is_none(), is_lossy).await.unwrap();
         }
     }
     let again = plan(session, texts, prune).await.unwrap().unwrap();
@@ -135,7 +149,9 @@ async fn only_a_change_that_can_drop_data_needs_consent() {
         ("alternate = 'hash',", "", true),
         ("alternate = 'hash'", "alternate = 'amq.topic'", true),
         ("body.late", "body.early", true),
-        ("body.total > 1", "body.total > 2", true),
+        ("body.total > 1", "body.total > 2", false),
+        ("'^a'", "'^b'", false),
+        ("pattern = '*'", "pattern = '*.*'", true),
         ("label = 'one'", "label = 'two'", false),
         (r#"contract = '{"compatibilityGroup":"major"}'"#, "normalize = false", false),
     ] {
@@ -190,6 +206,7 @@ async fn pruning_deletes_only_what_is_asked_for_and_not_needed() {
     let changes = converge(&session, &[], Some(&some)).await;
     assert_eq!(changes.iter().map(|it| it.definition.title()).collect::<Vec<_>>(), ["queue spare"]);
     assert_eq!(changes[0].report.data_loss, ["its messages are deleted"]);
+    assert_eq!(changes[0].report.differences, ["messages: 0"]);
     let changes = converge(&session, &[], Some(&all)).await;
     let mut routes =
         changes.iter().filter(|it| ["binding", "exchange"].contains(&it.definition.kind()));

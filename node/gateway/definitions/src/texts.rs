@@ -13,6 +13,9 @@ use serde_json::Value;
 const FRACTIONS: [&str; 4] =
     ["backoff_factor", "backoff_jitter", "breaker_failure_rate", "dirty_ratio_min"];
 
+/// Maximum length of the name of a nested map.
+const TABLE_NAME_BYTES_MAX: usize = 255;
+
 pub(crate) type Map = BTreeMap<String, String>;
 
 /// Texts by name. The names in nested maps are joined with dots.
@@ -117,6 +120,12 @@ impl<'de> Visitor<'de> for Entry<'_> {
                 // The TOML parser presents a date as a map with this key.
                 Some(_) if key.starts_with("$__toml") => {
                     return Err(de::Error::custom("a date or time needs quotes"));
+                }
+                // Each entry repeats the name of its table.
+                Some(outer) if outer.len() > TABLE_NAME_BYTES_MAX => {
+                    let limit = TABLE_NAME_BYTES_MAX;
+                    let text = format!("a table's name exceeds {limit} bytes: quote whole names");
+                    return Err(de::Error::custom(text));
                 }
                 Some(outer) => format!("{outer}.{key}"),
                 None => key,

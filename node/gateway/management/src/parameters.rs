@@ -31,9 +31,11 @@ fn to_json(call: &RequestContext, row: &Parameter) -> Value {
             }
             merged(policy, json!({ "vhost": host, "name": name }))
         }
-        Component::Host | Component::OperatorPolicy | Component::Limit | Component::Stream => {
-            merged(document(row), json!({ "vhost": host, "name": name }))
-        }
+        Component::Host
+        | Component::OperatorPolicy
+        | Component::Limit
+        | Component::Stream
+        | Component::Owner => merged(document(row), json!({ "vhost": host, "name": name })),
     }
 }
 
@@ -151,7 +153,7 @@ pub(crate) async fn put(
             )));
         }
         Component::Global => body["value"].clone(),
-        Component::Stream => return Err(ApiError::not_found()),
+        Component::Stream | Component::Owner => return Err(ApiError::not_found()),
     };
     call.session.set_parameter(Parameter { key, value: value.to_string() }).await?;
     apply(call, component, host).await?;

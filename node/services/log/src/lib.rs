@@ -81,7 +81,7 @@ impl Log {
             producer_ids: ProducerIds::default(),
             filters: FilterCache::new(options.filters_cached_max),
             attachments: Attachments::new(Duration::from_millis(options.attach_ms)),
-            sessions: Arc::new(Sessions::new(metrics.subscriptions.clone())),
+            sessions: Arc::new(Sessions::new(metrics.subscriptions.clone(), &node.discards)),
             metrics,
             traffic: Arc::default(),
             lags: LagCache::default(),

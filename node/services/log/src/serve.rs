@@ -143,3 +143,9 @@ impl Log {
         Ok(parts.into_iter().map(Result::from).collect())
     }
 }
+
+/// Returns the number of offsets from `offset` on that retention has deleted. Readers ask for
+/// offset 0 to get the oldest record, so that misses nothing.
+fn missed_from(state: &kontiki_state::partition::PartitionState, offset: u64) -> u64 {
+    if offset == 0 { 0 } else { state.expired_to.saturating_sub(offset) }
+}

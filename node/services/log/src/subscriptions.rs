@@ -132,6 +132,14 @@ pub fn check_new(
     filter: Option<&FilterText>,
 ) -> Result<(), Error> {
     compile_new_pattern(pattern, syntax)?;
+    check_filter(filter)
+}
+
+/// Validates the filter of a subscription.
+///
+/// # Errors
+/// It is invalid.
+pub fn check_filter(filter: Option<&FilterText>) -> Result<(), Error> {
     filter.map(filters::compile).transpose().map(drop)
 }
 

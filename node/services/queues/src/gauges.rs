@@ -304,6 +304,15 @@ impl Collector for Gauges {
                 ConstCounter::new(value(&one.totals)).encode(family.encode_family(&labels)?)?;
             }
         }
+        let help = "Messages dropped, by queue and reason; omitted for queues that dropped none";
+        let name = "broker_queue_discards";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        for one in samples.iter().filter(|one| one.totals.dropped > 0) {
+            for (reason, count) in Totals::DROP_REASONS.into_iter().zip(one.totals.dropped_by) {
+                let labels = [("queue", one.queue.as_str()), ("reason", reason)];
+                ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+            }
+        }
         for (name, help, value) in AVERAGES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for one in &samples {

@@ -10,6 +10,7 @@ use kontiki_filter::{Evaluation, Meta};
 use kontiki_raft::Shard;
 use kontiki_records::Header;
 use kontiki_shards::filters::{NamedHeaders, ScanFilter, YieldBudget};
+use kontiki_shards::headers::properties::plain_copies;
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::{Validation, without_index};
 use kontiki_shards::{Code, Error, Kind, NameFilter};
@@ -327,6 +328,10 @@ pub fn evaluate_filter(filter: &mut ScanFilter, queue: &str, message: &Message) 
     let mut headers = Cow::from(&message.headers);
     if let Some(origin) = origin(&message.headers, queue) {
         headers.to_mut().push(Header::new(ORIGIN, origin));
+    }
+    // Clients see these headers, so a filter must see them too.
+    for (name, value) in plain_copies(&message.headers).into_iter().flatten() {
+        headers.to_mut().push(Header::new(name, value));
     }
     let names = NamedHeaders(&headers);
     let key = message.key.as_deref();

@@ -329,6 +329,7 @@ async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(S
     });
     let (mut calls, mut errors) = (Vec::new(), Vec::new());
     for (call, error) in failed {
+        queues.count_if_full(location, &error, call.count());
         if spills && error.kind == Kind::Throttled && may_be_message_error(&error) {
             calls.push(call);
             errors.push(error);

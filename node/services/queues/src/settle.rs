@@ -1,7 +1,7 @@
 //! Settles leases (acknowledge, release, reject) or extends them. Calls that arrive while a command
 //! is in flight are coalesced into the next command.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
@@ -44,6 +44,11 @@ pub enum Action {
     /// Makes an unprocessed or interrupted message available again at once. This delivery does not
     /// count as an attempt.
     Return,
+    /// Like [`Action::Return`], but other messages are delivered first.
+    Postpone {
+        /// Delay before redelivery; up to 7 days.
+        delay_ms: i64,
+    },
     /// Dead-letters the message, or drops it if the queue has no dead-letter destination.
     Reject,
     /// Extends the lease.
@@ -107,7 +112,8 @@ impl Queues {
             Vec::with_capacity(settlements.len());
         let mut valid: Vec<Settlement> = Vec::with_capacity(settlements.len());
         let (mut reasons, ids) = (Reasons::default(), self.ids(location.partition));
-        for settle in &settlements {
+        let mut postponed = BTreeMap::<i64, Vec<(usize, Settlement)>>::new();
+        for (at, settle) in settlements.iter().enumerate() {
             let checked = parse(settle, name, location.partition, &ids);
             // Add a placeholder result for each valid request. It is replaced below, once the queue
             // has applied the settlement.
@@ -117,30 +123,64 @@ impl Queues {
                 {
                     settlement.action = legacy_visibility_change(timeout_ms);
                 }
-                reasons.add(valid.len(), settle.cause.as_ref());
-                valid.push(settlement);
+                if let Action::Postpone { delay_ms } = settle.action {
+                    postponed.entry(delay_ms).or_default().push((at, settlement));
+                } else {
+                    reasons.add(valid.len(), settle.cause.as_ref());
+                    valid.push(settlement);
+                }
                 SettlementResult { lease_until_ms: None }
             }));
         }
-        if valid.is_empty() {
-            return Ok(results);
+        if !valid.is_empty() {
+            let settled = self.submit_settlements(location, valid, reasons.all).await;
+            let mut settled = settled.map_err(|error| queue_error(name, error))?.into_iter();
+            for (result, settle) in results.iter_mut().zip(&settlements) {
+                if result.is_ok() && !matches!(settle.action, Action::Postpone { .. }) {
+                    let missing = || Err(Error::internal("missing settle result"));
+                    *result = settled.next().map_or_else(missing, outcome);
+                }
+            }
         }
-        let deadline = self.node.default_deadline();
-        let (responder, response) = oneshot::channel();
-        let call = SettleCall { settlements: valid, reasons: reasons.all, deadline, responder };
-        self.submit_call(location, call).map_err(|error| queue_error(name, error))?;
-        let unknown = || Error::outcome_unknown(&format!("the leader of shard {}", location.shard));
-        let settled = match tokio::time::timeout_at(deadline, response).await {
-            Ok(Ok(settled)) => settled,
-            Ok(Err(_)) | Err(_) => Err(unknown()),
-        };
-        let settled = settled.map_err(|error| queue_error(name, error))?;
-        let mut settled = settled.into_iter();
-        for result in results.iter_mut().filter(|result| result.is_ok()) {
-            let done = settled.next();
-            *result = done.map_or_else(|| Err(Error::internal("missing settle result")), outcome);
+        for (delay_ms, leases) in postponed {
+            let settled = Box::pin(self.postpone(location, &leases, delay_ms)).await;
+            let settled = settled.map_err(|error| queue_error(name, error))?;
+            for ((at, _), done) in leases.into_iter().zip(settled) {
+                results[at] = outcome(done);
+            }
         }
         Ok(results)
+    }
+
+    async fn submit_settlements(
+        self: &Arc<Self>,
+        location: PartitionLocation,
+        settlements: Vec<Settlement>,
+        reasons: Vec<FailureReport>,
+    ) -> Result<Vec<queue::SettleOutcome>, Error> {
+        let deadline = self.node.default_deadline();
+        let (responder, response) = oneshot::channel();
+        self.submit_call(location, SettleCall { settlements, reasons, deadline, responder })?;
+        let unknown = || Error::outcome_unknown(&format!("the leader of shard {}", location.shard));
+        match tokio::time::timeout_at(deadline, response).await {
+            Ok(Ok(settled)) => settled,
+            Ok(Err(_)) | Err(_) => Err(unknown()),
+        }
+    }
+
+    async fn postpone(
+        &self,
+        location: PartitionLocation,
+        leases: &[(usize, Settlement)],
+        delay_ms: i64,
+    ) -> Result<Vec<queue::SettleOutcome>, Error> {
+        self.node.require_level(FeatureLevel::LOST_BATCHES, "unattempted with delay_ms")?;
+        let (queue, deadline) = (location.partition, self.node.default_deadline());
+        let leases = leases.iter().map(|(_, it)| (it.offset.0, it.lease)).collect();
+        let command = Command::Postpone { queue, leases, delay_ms };
+        let reply = self.node.call_queue(location.shard, command, Vec::new(), deadline).await?;
+        let Reply::Settled(settled) = reply else { return Err(unexpected_reply(&reply)) };
+        Ok(settled)
     }
 
     /// Validates settlements like [`Queues::settle`], but does not apply them. Returns the queue's
@@ -306,6 +346,7 @@ fn check(action: Action, cause: Option<&FailureReason>) -> Result<queue::Action,
             | Action::Acknowledge
             | Action::Delete
             | Action::Return
+            | Action::Postpone { .. }
             | Action::ChangeVisibility { .. }
             | Action::Extend { .. } => {
                 let expected = "no error or error class (only a failure has them)";
@@ -324,11 +365,13 @@ fn check(action: Action, cause: Option<&FailureReason>) -> Result<queue::Action,
     Ok(match action {
         Action::Acknowledge => queue::Action::Acknowledge,
         Action::Delete => queue::Action::Delete,
-        Action::Release { delay_ms: Some(delay), .. } if !(0..=SPAN_MS_MAX).contains(&delay) => {
+        Action::Release { delay_ms: Some(delay), .. } | Action::Postpone { delay_ms: delay }
+            if !(0..=SPAN_MS_MAX).contains(&delay) =>
+        {
             return Err(Error::invalid("delay_ms", delay, &format!("0 to {SPAN_MS_MAX} (7 days)")));
         }
         Action::Release { delay_ms, failed } => queue::Action::Release { delay_ms, failed },
-        Action::Return => queue::Action::Return,
+        Action::Return | Action::Postpone { .. } => queue::Action::Return,
         Action::Reject => queue::Action::Reject,
         Action::Extend { lease_ms } if !(1..=SPAN_MS_MAX).contains(&lease_ms) => {
             let expected = format!("1 to {SPAN_MS_MAX} (7 days)");

@@ -303,7 +303,11 @@ impl Topics {
         let plan = plan.await?;
         let count = plan.partitions.len();
         let same = match (&plan.queue, queue) {
-            (Some(known), Some(requested)) => known.satisfies(requested),
+            (Some(known), Some(requested)) => {
+                known.satisfies(requested)
+                    || crate::adoption::own_settings(known)
+                        .is_some_and(|it| it.satisfies(requested))
+            }
             (known, requested) => known.is_none() && requested.is_none(),
         };
         if count == partitions as usize && same {

@@ -19,6 +19,7 @@
 // The compiler needs a higher limit for the deeply nested futures of this crate.
 #![recursion_limit = "256"]
 
+pub mod adoption;
 mod alter;
 mod cleanup;
 mod create;

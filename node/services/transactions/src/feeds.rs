@@ -25,7 +25,7 @@ use kontiki_log::Log;
 use kontiki_queues::Queues;
 use kontiki_shards::{Node, Tasks};
 use kontiki_state::catalog::Subscription;
-pub use kontiki_state::catalog::{FEED_LABEL_BYTES_MAX, FeedOwner};
+pub use kontiki_state::catalog::{FEED_LABEL_BYTES_MAX, FeedFilter, FeedOwner};
 pub use kontiki_state::event_filter::{EventFilter, TextMatch};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;

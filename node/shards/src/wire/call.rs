@@ -75,8 +75,9 @@ peer_requests! {
         Request::Positions(query), Response::Positions(offsets) => offsets;
     pub Attach(attach: super::Attach) -> super::AttachResponse =
         Request::Attach(attach), Response::Attached(attached) => attached;
-    pub FeedPauses(query: super::Positions) -> Vec<String> =
-        Request::FeedPauses(query), Response::FeedPauses(reasons) => reasons;
+    pub FeedPauses(query: super::Positions) -> (Vec<String>, Vec<u64>) =
+        Request::FeedPauses(query),
+        Response::FeedPauses(reasons, missed) => (reasons, missed.unwrap_or_default());
     pub Receive(receive: super::Receive) -> Vec<DeliveredMessage> =
         Request::Receive(receive), Response::Received(messages) => messages;
     pub Peek(peek: super::Peek) -> (Vec<DeliveredMessage>, Option<u64>) =

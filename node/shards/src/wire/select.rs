@@ -67,6 +67,12 @@ pub struct SelectedRecords {
     /// The number of records on which the filter failed; they are treated as not matching.
     #[n(5)]
     pub failed: u64,
+    /// The offsets of those records. They are not sent, so only the leader's own node gets them.
+    #[cbor(skip)]
+    pub failed_offsets: Vec<u64>,
+    /// The number of requested offsets that retention had deleted, if there are any.
+    #[n(6)]
+    pub missed: Option<u64>,
 }
 
 /// A request for the committed positions of one durable subscription.

@@ -189,6 +189,7 @@ fn selections() -> (Vec<Request>, Vec<Response>) {
         batches: vec![vec![], vec![0, 300]],
         unmatched: 4,
         failed: 5,
+        ..SelectedRecords::default()
     };
     // The expected bytes contain this exact text, so it is spelled out in case the wording changes.
     let detail = "this node is stopping; nothing was done: ask another node".to_owned();

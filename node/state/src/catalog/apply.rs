@@ -31,9 +31,10 @@ mod switch;
 
 use kontiki_storage::batch::WriteBatch;
 
+use self::delete_topic::mark_purged as purge;
 use self::exchange::delete;
 use self::place_shard::mark_lost;
-use self::subscription::set_label;
+use self::subscription::{set_filter, set_label};
 use self::suspend::resume;
 use super::{Catalog, Command, Reply};
 use crate::catalog::effect::Effect;
@@ -114,9 +115,7 @@ impl Catalog {
                 create_topic::add_partitions(self, *topic, *total, *validate_only, batch)
             }
             Command::DeleteTopic { topic } => delete_topic::delete(self, stamp, *topic, batch),
-            Command::PartitionsPurged { topic, partitions } => {
-                delete_topic::mark_purged(self, *topic, partitions, batch)
-            }
+            Command::PartitionsPurged { topic, partitions: ids } => purge(self, *topic, ids, batch),
             Command::PlaceShard { shard, version, nodes, reason } => {
                 place_shard::place(self, *shard, *version, nodes, *reason, batch)
             }
@@ -147,6 +146,7 @@ impl Catalog {
             Command::CreateSubscription(create) => subscription::create(self, stamp, create, batch),
             Command::DeleteSubscription { name } => subscription::delete(self, name, batch),
             Command::SetFeedLabel { name, label } => set_label(self, name, label, batch),
+            Command::SetFeedFilter(change) => set_filter(self, change, batch),
             Command::RecordBackup { time_ms } => record_backup::apply(self, stamp, *time_ms, batch),
             Command::Schemas(command) => schemas::apply(self, stamp, command, batch),
             Command::CreateUser(create) => access::create_user(self, stamp, create, batch),

@@ -79,9 +79,24 @@ pub struct Cluster {
     /// This standby's last decision on a planned switch. A restore does not copy it.
     #[n(14)]
     pub switch: Option<Decision>,
+    /// The id of the first queue that an AMQP declaration can put under policies. Earlier ones are
+    /// from before [`FeatureLevel::OWNED_DEFINITIONS`], and an upgrade must not make them drop
+    /// messages.
+    #[n(15)]
+    pub adopts_from: Option<u64>,
 }
 
 impl Cluster {
+    /// Returns [`adopts_from`](Self::adopts_from) for this cluster's data at a new feature level.
+    pub(super) fn adopts_from_at(&self, level: FeatureLevel, next_topic: u64) -> Option<u64> {
+        let needed = FeatureLevel::OWNED_DEFINITIONS;
+        if self.feature_level < needed && level >= needed {
+            Some(next_topic)
+        } else {
+            self.adopts_from
+        }
+    }
+
     /// Returns the number of shards that the names of groups, transactional ids and idempotency
     /// keys are hashed to. Adding shards does not change it, because their state does not move.
     pub fn hashed_shards(&self) -> u32 {

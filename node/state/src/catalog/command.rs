@@ -342,6 +342,9 @@ pub enum Command {
     /// Changes the grace period of one topic, or of all. Requires [`FeatureLevel::GRACE`].
     #[n(77)]
     Grace(#[n(0)] Option<u64>, #[n(1)] crate::grace::GraceChange),
+    /// Replaces the filters of the named feed. Requires [`FeatureLevel::OWNED_DEFINITIONS`].
+    #[n(78)]
+    SetFeedFilter(#[n(0)] Box<super::FeedFilter>),
 }
 
 /// See [`Command::CreateUser`].

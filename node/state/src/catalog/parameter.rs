@@ -10,8 +10,10 @@ use minicbor::{Decode, Encode};
 
 use super::host;
 
-/// Maximum number of parameters in a cluster. Every node keeps all of them in memory.
+/// Maximum number of parameters other than owners. Every node keeps all of them in memory.
 pub const PARAMETERS_MAX: u32 = 20_000;
+/// Maximum number of objects with an owner.
+pub const OWNED_MAX: u32 = 100_000;
 /// Maximum size of a document, in bytes.
 pub const PARAMETER_BYTES_MAX: usize = 4_096;
 
@@ -42,6 +44,10 @@ pub enum Component {
     /// virtual host `/`.
     #[n(6)]
     Global = 6,
+    /// The owner of an object that a file of definitions declares. It is stored under the virtual
+    /// host `/`, and requires [`OWNED_DEFINITIONS`](super::FeatureLevel::OWNED_DEFINITIONS).
+    #[n(7)]
+    Owner = 7,
 }
 
 /// Identifies a stored JSON document, such as a virtual host's policy.

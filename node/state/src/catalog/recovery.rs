@@ -28,6 +28,7 @@ impl Catalog {
             outages: None,
             fence: None,
             switch: None,
+            adopts_from: None,
             grace: None,
             autopilot: None,
             bootstrap_shard_count: None,

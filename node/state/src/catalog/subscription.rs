@@ -93,6 +93,20 @@ pub struct Feed {
     pub owner: Option<FeedOwner>,
 }
 
+/// New filters for a feed, which keeps its positions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct FeedFilter {
+    /// The feed's name.
+    #[n(0)]
+    pub name: String,
+    /// Replaces [`Subscription::filter`].
+    #[n(1)]
+    pub filter: Option<FilterText>,
+    /// Replaces [`Feed::events`].
+    #[n(2)]
+    pub events: EventFilter,
+}
+
 /// The user who created a feed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct FeedOwner {

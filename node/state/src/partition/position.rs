@@ -9,12 +9,13 @@ use kontiki_storage::id::{Offset, ShardId};
 use minicbor::{Decode, Encode};
 
 use crate::codec;
+use crate::partition::PartitionState;
 use crate::transaction_id::TransactionId;
 
 const VERSION: u8 = 1;
 
 /// A durable subscription's committed position in one partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Position {
     /// The next offset to read. If it is below the log start offset, reading resumes at the log
     /// start.
@@ -31,9 +32,28 @@ pub struct Position {
     /// row until that unit is finished.
     #[n(3)]
     pub pinned_by: Option<TransactionId>,
+    /// Number of offsets that retention deleted before the position passed them.
+    #[cbor(n(4), with = "crate::codec::unset", has_nil)]
+    pub missed: u64,
+    /// The time of the last commit that raised `missed`, in milliseconds since 1970.
+    #[cbor(n(5), with = "crate::codec::unset", has_nil)]
+    pub missed_ms: i64,
 }
 
 impl Position {
+    /// Returns `missed`, plus the deleted offsets that the position has not passed yet.
+    pub fn missed_in(&self, partition: &PartitionState) -> u64 {
+        self.missed + partition.expired_to.saturating_sub(self.offset.0)
+    }
+
+    /// Returns the unpinned position at `offset`, and counts the deleted offsets that it passes.
+    pub(super) fn moved_to(self, offset: Offset, partition: &PartitionState, now_ms: i64) -> Self {
+        let passed = offset.0.min(partition.expired_to).saturating_sub(self.offset.0);
+        let missed_ms = if passed > 0 { now_ms } else { self.missed_ms };
+        let missed = self.missed + passed;
+        Self { offset, committed_ms: now_ms, pinned_by: None, missed, missed_ms, ..self }
+    }
+
     /// Returns the bytes of the row.
     pub fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)

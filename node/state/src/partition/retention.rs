@@ -67,6 +67,8 @@ pub(super) struct RemovalTotals {
     pub more: bool,
     /// The offset after the last removed batch; 0 if none was removed.
     pub end: Offset,
+    /// Like `end`, for the batches that are not transaction markers.
+    pub data_end: Offset,
 }
 
 /// Removes up to `limit` of a partition's oldest batches, while `should_remove` returns true. The
@@ -151,6 +153,9 @@ fn remove(
     removed.batches += 1;
     removed.bytes += bytes;
     removed.end = oldest.next_offset();
+    if !oldest.is_marker() {
+        removed.data_end = removed.end;
+    }
 }
 
 /// Decodes the row of a record batch.

@@ -164,6 +164,10 @@ pub struct PartitionState {
     /// below it.
     #[cbor(n(19), with = "crate::codec::unset", has_nil)]
     pub grace_end: u64,
+    /// The offset after the last record that retention has deleted. A reader below it has missed
+    /// records. Unlike the log start, it does not pass markers, or follow a client's deletion.
+    #[cbor(n(20), with = "crate::codec::unset", has_nil)]
+    pub expired_to: u64,
 }
 
 impl PartitionState {
@@ -190,6 +194,7 @@ impl PartitionState {
             moves: None,
             mirror: None,
             grace_end: 0,
+            expired_to: 0,
         }
     }
 

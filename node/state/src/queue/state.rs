@@ -10,6 +10,7 @@ use minicbor::{Decode, Encode};
 use super::consumers::ConsumerSummary;
 use super::message::LAST_CLASS;
 use crate::codec;
+use crate::level::FeatureLevel;
 use crate::partition::PartitionState;
 
 const VERSION: u8 = 1;
@@ -269,6 +270,25 @@ pub struct Totals {
     /// Number of acknowledgements in `processing_ms`.
     #[cbor(n(11), with = "crate::codec::unset", has_nil)]
     pub timed: u64,
+    /// The part of `dropped` for each of [`Totals::DROP_REASONS`].
+    #[cbor(n(12), with = "crate::codec::unset", has_nil)]
+    pub dropped_by: [u64; 7],
+}
+
+impl Totals {
+    /// The reasons for dropping a message, as its history names them. The order is stored.
+    pub const DROP_REASONS: [&str; 7] =
+        ["rejected", "expired", "maxlen", "delivery_limit", "retention", "unroutable", "withdrawn"];
+
+    /// Counts a dropped message.
+    pub(crate) fn count_drop(&mut self, reason: &str, level: FeatureLevel) {
+        self.dropped += 1;
+        if level >= FeatureLevel::COUNTED_DISCARDS
+            && let Some(at) = Self::DROP_REASONS.iter().position(|it| *it == reason)
+        {
+            self.dropped_by[at] += 1;
+        }
+    }
 }
 
 fn is_zero(count: &u64) -> bool {

@@ -212,6 +212,10 @@ fn invalid_rows_are_rejected_without_changes() {
 }
 
 fn bootstrapped(cluster_id: &str) -> Shard {
+    bootstrapped_at(cluster_id, FeatureLevel::NEWEST)
+}
+
+fn bootstrapped_at(cluster_id: &str, feature_level: FeatureLevel) -> Shard {
     let mut shard = Shard::new(0);
     let init = InitCluster {
         cluster_id: cluster_id.to_owned(),
@@ -220,7 +224,7 @@ fn bootstrapped(cluster_id: &str) -> Shard {
         nodes: vec![spec(1, 1, None)],
         catalog_nodes: vec![kontiki_storage::id::NodeId(1)],
         limits: Limits::default(),
-        feature_level: FeatureLevel::NEWEST,
+        feature_level,
     };
     shard.apply(C::InitCluster(init), &[]).unwrap();
     shard
@@ -279,6 +283,10 @@ fn catalog() -> Shard {
             key: ParameterKey::new(Component::Permission, "/", "ann"),
             value: "{}".to_owned(),
         }),
+        C::SetParameter(Parameter {
+            key: ParameterKey::new(Component::Owner, "/", "queue jobs"),
+            value: r#""shop""#.to_owned(),
+        }),
         C::DeleteTopic { topic: TopicId(2) },
         C::AllocateProducerIds { count: 50 },
     ] {
@@ -309,6 +317,20 @@ fn a_catalog_is_restored_atomically_into_another_cluster() {
         new.apply(topic("letters", None), &[]).unwrap();
         new.apply(subscription("other"), &[]).unwrap();
     }
+}
+
+#[test]
+fn queues_from_before_adoption_stay_exempt_after_an_upgrade_or_a_restore() {
+    let first = |shard: &Shard| shard.machine.catalog().unwrap().cluster().unwrap().adopts_from;
+    let level = FeatureLevel::OWNED_DEFINITIONS;
+    let mut old = bootstrapped_at("old", FeatureLevel(level.0 - 1));
+    old.apply(topic("jobs", Some(QueueSettings::default())), &[]).unwrap();
+    assert_eq!(first(&old.restored_into(bootstrapped("new"), true)), Some(2));
+    old.apply(C::SetFeatureLevel { level }, &[]).unwrap();
+    old.apply(topic("later", Some(QueueSettings::default())), &[]).unwrap();
+    assert_eq!(first(&old), Some(2));
+    assert_eq!(first(&old.restored_into(bootstrapped("new"), true)), Some(2));
+    assert_eq!(first(&catalog().restored_into(bootstrapped("new"), true)), None);
 }
 
 #[test]

@@ -328,5 +328,5 @@ fn a_position_records_its_commit_time() {
     shard.write();
     let found = read::position(&shard.rows, shard.space, PARTITION, ONE).unwrap();
     let (offset, committed_ms) = (Offset(5), 5_000);
-    assert_eq!(found, Some(Position { offset, committed_ms, generation: 0, pinned_by: None }));
+    assert_eq!(found, Some(Position { offset, committed_ms, ..Position::default() }));
 }

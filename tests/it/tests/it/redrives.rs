@@ -96,7 +96,8 @@ async fn redrive_survives_leader_failures() {
         let received = admin.receive(request).await.unwrap().messages;
         assert!(!received.is_empty(), "received only {got:?}");
         for message in received {
-            assert_eq!(message.headers, std::slice::from_ref(&again));
+            assert_eq!(message.headers[0].name, "kontiki.dlq.message-id");
+            assert_eq!(&message.headers[1..], std::slice::from_ref(&again));
             assert!(got.insert(message.body.to_vec()), "{:?} was moved twice", message.body);
         }
     }

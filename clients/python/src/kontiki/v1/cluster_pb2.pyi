@@ -1220,7 +1220,9 @@ class Finding(google.protobuf.message.Message):
     """Machine-readable type, such as "stalled". Later releases may add types."""
     severity: global___Severity.ValueType
     object: builtins.str
-    """The object's type, as in DiagnoseRequest, and its name. For a transaction, this is its id."""
+    """The object's type and its name. The type is "topic", "exchange", or one of those in
+    DiagnoseRequest. For a transaction, the name is its id.
+    """
     name: builtins.str
     count: builtins.int
     """Number of affected messages or records; 1 for a transaction."""

@@ -152,6 +152,7 @@ class FeedPartition(google.protobuf.message.Message):
     END_OFFSET_FIELD_NUMBER: builtins.int
     ERROR_FIELD_NUMBER: builtins.int
     LAG_FIELD_NUMBER: builtins.int
+    MISSED_FIELD_NUMBER: builtins.int
     topic: builtins.str
     """Topic name."""
     partition: builtins.int
@@ -166,6 +167,10 @@ class FeedPartition(google.protobuf.message.Message):
     """Number of records between the two offsets, without transaction markers and aborted records.
     Older nodes omit it.
     """
+    missed: builtins.int
+    """Number of records that retention has deleted before the feed copied them, since its creation.
+    It counts offsets, so it includes records that would not have matched.
+    """
     def __init__(
         self,
         *,
@@ -175,9 +180,10 @@ class FeedPartition(google.protobuf.message.Message):
         end_offset: builtins.int = ...,
         error: builtins.str = ...,
         lag: builtins.int | None = ...,
+        missed: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_lag", b"_lag", "lag", b"lag"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_lag", b"_lag", "end_offset", b"end_offset", "error", b"error", "lag", b"lag", "offset", b"offset", "partition", b"partition", "topic", b"topic"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_lag", b"_lag", "end_offset", b"end_offset", "error", b"error", "lag", b"lag", "missed", b"missed", "offset", b"offset", "partition", b"partition", "topic", b"topic"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["_lag", b"_lag"]) -> typing.Literal["lag"] | None: ...
 
 global___FeedPartition = FeedPartition

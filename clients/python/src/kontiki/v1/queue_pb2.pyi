@@ -1351,8 +1351,8 @@ class ReleaseRequest(google.protobuf.message.Message):
     the last text is stored in its kontiki.dlq.error header.
     """
     unattempted: builtins.bool
-    """Do not count this delivery, because processing never started. Cannot be combined with `failed`
-    or `delay_ms`.
+    """Do not count this delivery, because processing never started or was interrupted. Cannot be
+    combined with `failed`. Older nodes also refuse it with `delay_ms`.
     """
     @property
     def receipts(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:

@@ -2,13 +2,14 @@
 
 use kontiki_access::{NewUser, UserChange};
 use kontiki_state::catalog::FeatureRange;
+use kontiki_state::filter::{FilterText, Language};
 use kontiki_state::partition::PositionKey;
 use kontiki_state::partition::transaction::AdvancePosition;
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
 use kontiki_storage::memory::Disk;
 
 use super::*;
-use crate::feeds::TextMatch;
+use crate::feeds::{FeedFilter, TextMatch};
 use crate::subscriptions::SubscribeParams;
 use crate::tests::node::node_of_release;
 use crate::tests::routes::{ann, rule};
@@ -65,6 +66,24 @@ async fn a_feed_is_listed_like_a_subscription_but_has_no_consumer() {
     let subscribe = SubscribeParams { name: "f".to_owned(), takeover: true, ..Default::default() };
     let error = node.session.subscribe(subscribe).await.err().unwrap();
     assert!(error.detail.contains(r#"from queue "q""#), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_filter_applies_to_the_next_record_and_repeats_none() {
+    let node = node_with_queue(&[]).await;
+    node.session.create_feed(pattern_feed("t")).await.unwrap();
+    produce(&node, "t", 0..3).await;
+    assert_eq!(take_bodies(&node, 3).await, texts(0..3));
+    let set = async |text: &str| {
+        let filter = Some(FilterText { language: Language::Cel, text: text.to_owned() });
+        let change = FeedFilter { name: "f".to_owned(), filter, ..FeedFilter::default() };
+        node.session.set_feed_filter(change).await
+    };
+    assert_eq!(set("body >").await.unwrap_err().kind, Kind::Invalid);
+    set("body != 3").await.unwrap();
+    produce(&node, "t", 3..6).await;
+    assert_eq!(take_bodies(&node, 2).await, texts(4..6));
+    assert_nothing_follows(&node).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,34 +3,51 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use kontiki_definitions::{Definition, KINDS};
+use kontiki_definitions::{BYTES_MAX, DEFINITIONS_MAX, Definition, KINDS, Owner};
 use kontiki_state::catalog::schemas::TEXT_BYTES_MAX;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
+use super::sections;
 use crate::commands::CommandError;
 use crate::commands::output::{self, counted};
 use crate::commands::schema::input::{display, read_text};
 
-/// Maximum size of a file. Its definitions are validated in one request.
-const FILE_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of errors that are reported.
+const ERRORS_MAX: usize = 100;
+/// The keys of a table with a longer name get the line of their definition.
+const TABLE_NAME_BYTES_MAX: usize = 255;
 const HEADER: &str = "# Definitions for `kontiki apply`.\n";
 
-/// A byte offset in the file, and the error there.
+/// A byte offset in a section, and the error there.
 type Fault = (usize, String);
 
+/// The lines of a definition.
 struct Entry {
-    definition: Definition,
-    offset: usize,
-    /// The offsets of keys. A setting, label or argument is listed by its own name.
-    keys: BTreeMap<String, usize>,
+    line: usize,
+    /// The lines of keys. A setting, label or argument is listed by its own name.
+    keys: Box<[(Box<str>, usize)]>,
 }
 
-/// A parsed file.
+/// The places of the definitions in a file.
 pub(super) struct File {
     name: String,
-    line_ends: Vec<usize>,
     entries: Vec<Entry>,
+}
+
+/// Parses the sections of a file in order.
+#[derive(Default)]
+struct Parser {
+    entries: Vec<Entry>,
+    /// The definitions in the form of the API.
+    definitions: Vec<String>,
+    bytes: usize,
+    owner: Option<String>,
+    previous_owner: Option<String>,
+    /// Errors with their lines.
+    errors: Vec<(usize, String)>,
+    /// The number of lines before the current section, and the offsets of its line ends.
+    lines: (usize, Vec<usize>),
 }
 
 /// Prints the errors and fails, if there are any.
@@ -60,54 +77,44 @@ fn read(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
 }
 
 impl File {
-    pub(super) fn read(path: &Path) -> Result<Self, CommandError> {
-        let (file, errors) = Self::parse(path, &read(path, FILE_BYTES_MAX)?);
-        refuse(&errors).map(|()| file)
+    /// Returns the file, and the texts to plan: its definitions, followed by its owner.
+    pub(super) fn read(path: &Path) -> Result<(Self, Vec<String>), CommandError> {
+        let (file, texts, errors) = Self::parse(path, &read(path, BYTES_MAX)?);
+        refuse(&errors).map(|()| (file, texts))
     }
 
-    fn parse(path: &Path, text: &str) -> (Self, Vec<String>) {
-        let line_ends = text.match_indices('\n').map(|(offset, _)| offset).collect();
-        let mut file = Self { name: display(path), line_ends, entries: Vec::new() };
-        let mut faults = Vec::new();
-        let root = DeTable::parse(text).map_err(|error| {
-            let (offset, message) = fault(&error, 0);
-            let line = text.lines().nth(file.line_at(offset) - 1).unwrap_or_default();
-            // Escaping reveals invisible characters, such as a pasted no-break space.
-            let shown = line.escape_debug().to_string().replace("\\\"", "\"").replace("\\'", "'");
-            faults.push((offset, format!("invalid TOML in `{shown:.80}`: {message}")));
+    fn parse(path: &Path, text: &str) -> (Self, Vec<String>, Vec<String>) {
+        let mut parser = Parser::default();
+        let sections = sections::split(text).unwrap_or_else(|(offset, error)| {
+            parser.errors.push((text[..offset].matches('\n').count() + 1, error));
+            Vec::new()
         });
-        for (key, value) in root.into_iter().flat_map(Spanned::into_inner) {
-            let (offset, kind) = (key.span().start, key.into_inner());
-            if !KINDS.contains(&&*kind) {
-                let kinds = KINDS.join(", ");
-                faults.push((offset, format!("unknown kind {kind:?}, expected one of {kinds}")));
-            } else if let DeValue::Array(tables) = value.into_inner() {
-                for table in tables {
-                    match Entry::parse(&kind, table, path) {
-                        Ok(entry) => file.entries.push(entry),
-                        Err((offset, error)) => faults.push((offset, format!("{kind}: {error}"))),
-                    }
-                }
-            } else {
-                faults.push((offset, format!("begin each {kind} with the line [[{kind}]]")));
+        for range in sections {
+            if parser.errors.len() >= ERRORS_MAX || !parser.add_section(&text[range], path) {
+                break;
             }
         }
-        file.entries.sort_by_key(|entry| entry.offset);
-        faults.sort();
-        let located =
-            |(at, error): Fault| format!("{}: line {}: {error}", file.name, file.line_at(at));
-        let errors = faults.into_iter().map(located).collect();
-        (file, errors)
+        let Parser { entries, mut definitions, owner, previous_owner, mut errors, .. } = parser;
+        if let Some(name) = owner {
+            definitions.push(Owner { name, previous: previous_owner }.to_json());
+        } else if previous_owner.is_some() {
+            errors.push((1, "previous_owner needs an owner: add one".to_owned()));
+        }
+        errors.sort();
+        let name = display(path);
+        let located = |(line, error): (usize, String)| format!("{name}: line {line}: {error}");
+        let errors = errors.into_iter().take(ERRORS_MAX).map(located).collect();
+        (Self { name, entries }, definitions, errors)
     }
 
-    pub(super) fn definitions(&self) -> impl Iterator<Item = &Definition> {
-        self.entries.iter().map(|entry| &entry.definition)
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
     }
 
     /// Returns the line of a key of a definition, or else the definition's first line.
     pub(super) fn line(&self, index: Option<u32>, key: &str) -> Option<usize> {
         let entry = self.entries.get(index? as usize)?;
-        Some(self.line_at(*entry.keys.get(key).unwrap_or(&entry.offset)))
+        Some(entry.keys.iter().find(|(name, _)| **name == *key).map_or(entry.line, |it| it.1))
     }
 
     /// Returns the file's name and the [`line`](Self::line), for a message.
@@ -115,21 +122,75 @@ impl File {
         let line = self.line(index, key).map(|line| format!(": line {line}"));
         format!("{}{}", self.name, line.unwrap_or_default())
     }
+}
+
+impl Parser {
+    /// Returns whether the next section can follow.
+    fn add_section(&mut self, text: &str, path: &Path) -> bool {
+        let ends = text.match_indices('\n').map(|(offset, _)| offset).collect();
+        self.lines = (self.lines.0 + self.lines.1.len(), ends);
+        let root = match DeTable::parse(text) {
+            Ok(root) => root.into_inner(),
+            Err(error) => {
+                let (offset, message) = fault(&error, 0);
+                let line = text.lines().nth(self.line_at(offset) - self.lines.0 - 1);
+                // Escaping reveals invisible characters, such as a pasted no-break space.
+                let shown: String = line.unwrap_or_default().escape_debug().take(200).collect();
+                let shown = shown.replace("\\\"", "\"").replace("\\'", "'");
+                self.refuse((offset, format!("invalid TOML in `{shown:.80}`: {message}")));
+                return false;
+            }
+        };
+        for (kind, table) in self.tables(root) {
+            let offset = table.span().start;
+            if let Err((offset, error)) = self.add(kind, table, path) {
+                self.refuse((offset, format!("{kind}: {error}")));
+            }
+            if self.entries.len() > DEFINITIONS_MAX || self.bytes > BYTES_MAX {
+                let limit = format!("{DEFINITIONS_MAX} definitions, or {BYTES_MAX} bytes of them");
+                self.refuse((offset, format!("the file has more than {limit}: split it")));
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Stores the owner, and returns the tables of the definitions in the order of their lines.
+    fn tables<'a>(&mut self, root: DeTable<'a>) -> Vec<(&'static str, Spanned<DeValue<'a>>)> {
+        let mut all = Vec::new();
+        for (key, value) in root {
+            let (offset, key) = (key.span().start, key.into_inner());
+            match (&*key, KINDS.iter().find(|kind| **kind == key), value.into_inner()) {
+                (_, Some(kind), DeValue::Array(tables)) => {
+                    all.extend(tables.into_iter().map(|table| (*kind, table)));
+                }
+                (_, Some(kind), _) => {
+                    self.refuse((offset, format!("begin each {kind} with the line [[{kind}]]")));
+                }
+                ("owner", _, DeValue::String(name)) => self.owner = Some(name.into()),
+                ("previous_owner", _, DeValue::String(it)) => self.previous_owner = Some(it.into()),
+                ("owner" | "previous_owner", ..) => {
+                    self.refuse((offset, format!("write the {key} as {key} = \"NAME\"")));
+                }
+                _ => {
+                    let kinds = KINDS.join(", ");
+                    self.refuse((offset, format!("unknown kind {key:?}, expected one of {kinds}")));
+                }
+            }
+        }
+        all.sort_by_key(|(_, table)| table.span().start);
+        all
+    }
+
+    fn refuse(&mut self, (offset, error): Fault) {
+        self.errors.push((self.line_at(offset), error));
+    }
 
     fn line_at(&self, offset: usize) -> usize {
-        self.line_ends.partition_point(|end| *end < offset) + 1
+        self.lines.0 + self.lines.1.partition_point(|end| *end < offset) + 1
     }
-}
 
-fn fault(error: &toml::de::Error, fallback: usize) -> Fault {
-    (
-        error.span().map_or(fallback, |span| span.start),
-        error.message().replace("expected u32", "expected a positive integer without quotes"),
-    )
-}
-
-impl Entry {
-    fn parse(kind: &str, table: Spanned<DeValue<'_>>, path: &Path) -> Result<Self, Fault> {
+    fn add(&mut self, kind: &str, table: Spanned<DeValue<'_>>, path: &Path) -> Result<(), Fault> {
         let (offset, mut keys) = (table.span().start, BTreeMap::new());
         for (key, value) in table.get_ref().as_table().into_iter().flatten() {
             keys.insert(key.get_ref().to_string(), key.span().start);
@@ -146,13 +207,26 @@ impl Entry {
             schema.text = text.map_err(|error| (at, error.to_string()))?;
             keys.insert("text".to_owned(), at);
         }
-        Ok(Self { definition, offset, keys })
+        let json = definition.to_json();
+        self.bytes += json.len();
+        self.definitions.push(json);
+        let keys = keys.into_iter().map(|(key, at)| (key.into(), self.line_at(at))).collect();
+        self.entries.push(Entry { line: self.line_at(offset), keys });
+        Ok(())
     }
+}
+
+fn fault(error: &toml::de::Error, fallback: usize) -> Fault {
+    (
+        error.span().map_or(fallback, |span| span.start),
+        error.message().replace("expected u32", "expected a positive integer without quotes"),
+    )
 }
 
 /// The parser limits the depth of tables, and so this recursion.
 fn collect_keys(table: &DeValue<'_>, prefix: &str, keys: &mut BTreeMap<String, usize>) {
-    for (key, value) in table.as_table().into_iter().flatten() {
+    let table = table.as_table().filter(|_| prefix.len() <= TABLE_NAME_BYTES_MAX);
+    for (key, value) in table.into_iter().flatten() {
         let name = format!("{prefix}{}", key.get_ref());
         collect_keys(value.get_ref(), &format!("{name}."), keys);
         keys.entry(name).or_insert(key.span().start);
@@ -168,11 +242,41 @@ mod tests {
     const QUEUE: &str = "# jobs\n[[queue]]\nname = 'a'\n";
 
     fn parse(text: &str) -> (File, Vec<String>) {
-        File::parse(Path::new("f"), text)
+        let (file, _, errors) = File::parse(Path::new("f"), text);
+        (file, errors)
     }
 
-    fn texts(file: &File) -> Vec<String> {
-        file.definitions().map(Definition::to_json).collect()
+    #[test]
+    fn the_owner_follows_the_definitions() {
+        let text = format!("owner = 'a'\nprevious_owner = 'b'\n{QUEUE}");
+        let expected = [r#"{"queue":{"name":"a"}}"#, r#"{"owner":{"name":"a","previous":"b"}}"#];
+        assert_eq!(File::parse(Path::new("f"), &text).1, expected);
+        for wrong in ["owner = 1", "[[owner]]", "previous_owner = 'b'"] {
+            assert_eq!(parse(wrong).1.len(), 1, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_large_file_is_split_only_between_definitions_and_keeps_its_lines() {
+        let one = "[[schema]]\nsubject='s'\nversion=1\nformat='json'\ntext='''\n[[role]]\n'''\n\
+                   [[schema.references]]\nname='n'\nsubject='t'\nversion=1\n";
+        let text = one.repeat(2_000);
+        assert!(sections::split(&text).unwrap().len() > 2);
+        let (file, errors) = parse(&format!("{text}[[role]]"));
+        assert_eq!(errors, ["f: line 22001: role: missing field `name`"]);
+        assert_eq!((file.entries.len(), file.line(Some(1_999), "format")), (2_000, Some(21_993)));
+    }
+
+    #[test]
+    fn a_file_that_would_need_too_much_memory_is_refused() {
+        for (text, expected) in [
+            (format!("role = [{}]", "{name='a'},".repeat(50_000)), "without a header"),
+            ("[[queue]]\nsettings.a.b.c.d.e.f.g.h.i=1\n".repeat(50_001), "500000 keys"),
+            ("[[role]]\nname='a'\n".repeat(DEFINITIONS_MAX + 1), "100000 definitions"),
+        ] {
+            let errors = parse(&text).1;
+            assert!(matches!(&errors[..], [error] if error.contains(expected)), "{errors:?}");
+        }
     }
 
     #[test]
@@ -215,7 +319,7 @@ mod tests {
             let file = format!("\u{feff}{}", render(&[definition]).unwrap().replace('\n', "\r\n"));
             let bytes: Vec<u8> = file.encode_utf16().flat_map(u16::to_le_bytes).collect();
             std::fs::write(&path, bytes).unwrap();
-            assert_eq!(texts(&File::read(&path).unwrap()), [expected]);
+            assert_eq!(File::read(&path).unwrap().1, [expected]);
         }
     }
 }

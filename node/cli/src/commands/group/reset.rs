@@ -1,6 +1,6 @@
 //! `kontiki group reset`: sets the committed offsets of a consumer group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
@@ -43,7 +43,7 @@ pub struct ResetArgs {
     /// Read the new offsets from a JSON file, as written by `group describe --output json`
     #[arg(long, value_name = "FILE", group = "where")]
     from_file: Option<PathBuf>,
-    /// Topics to reset [default: all partitions with a committed offset]
+    /// Topics to reset [default: those that the group reads]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', conflicts_with = "from_file")]
     topic: Vec<String>,
     /// Partitions of the selected topics to reset [default: all]
@@ -191,23 +191,15 @@ async fn target_offsets(
     Ok(requested.into_iter().map(offset).collect())
 }
 
-/// Returns the partitions selected by `--topic` and `--partition`, or all with a committed offset.
+/// Returns the partitions selected by `--topic` and `--partition`, or else those of the group.
 async fn selected_partitions(
     client: &Client,
     args: &ResetArgs,
     previous: &BTreeMap<PartitionKey, Option<u64>>,
 ) -> Result<Vec<PartitionKey>, CommandError> {
     if args.topic.is_empty() {
-        let omitted = previous.iter().filter(|(_, offset)| offset.is_none());
-        let topics: BTreeSet<&str> = omitted.map(|(key, _)| key.0.as_str()).collect();
-        if args.from.is_some() && !topics.is_empty() {
-            output::notice(&format!(
-                "warning: partitions without a committed offset are not reset; to reset them, \
-                 repeat the command with --topic {}",
-                Vec::from_iter(topics).join(",")
-            ));
-        }
-        let selected = previous.iter().filter(|(_, offset)| offset.is_some());
+        // A shift needs an offset to start from.
+        let selected = previous.iter().filter(|(_, offset)| offset.is_some() || args.by.is_none());
         return Ok(selected.map(|(key, _)| key.clone()).collect());
     }
     let topics: Vec<&str> = args.topic.iter().map(String::as_str).collect();

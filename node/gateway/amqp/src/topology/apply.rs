@@ -41,8 +41,9 @@ impl VirtualHost {
         for queue in queues.into_iter().filter(Queue::is_declared) {
             policies.yield_if_slow().await;
             let policy = policies.of_queue(&queue.name, queue.kind).definition;
-            let is_outdated =
-                !queue.declaration.limits_ready && host.supports_ready_limits(queue.kind);
+            let is_outdated = !queue.declaration.limits_ready
+                && !queue.declaration.foreign
+                && host.supports_ready_limits(queue.kind);
             if policy != queue.declaration.policy || is_outdated {
                 changes.push(queue.name);
             }
@@ -80,6 +81,9 @@ impl VirtualHost {
     /// because they may have changed since the update was requested.
     async fn apply_once(&self, name: &str) -> Result<(), Error> {
         let Some(queue) = self.find(name)?.filter(Queue::is_declared) else { return Ok(()) };
+        if queue.declaration.foreign {
+            return self.apply_to_foreign(&queue).await;
+        }
         let policy = self.policies().of_queue(name, queue.kind).definition;
         let before = queue.declaration.settings(self.name());
         let is_first_policy = queue.declaration.policy.is_empty();

@@ -243,6 +243,10 @@ impl VirtualHost {
                 self.mark_stream(&queue.native, desired).await?;
             }
             _ if queue.kind == QueueType::Stream => {}
+            Some(_) if !queue.is_declared() && self.session.is_adoptable(queue.id) => {
+                self.session.renew_queue(&queue.native).await?;
+                self.adopt(queue).await?;
+            }
             _ => self.session.renew_queue(&queue.native).await?,
         }
         self.counts(queue).await

@@ -2,6 +2,7 @@
 
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::queues::QueueInfo;
+use kontiki_broker::topics::adoption;
 use kontiki_broker::{Code, Component, Error, Kind, host};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,7 +12,7 @@ use super::{AmqpError, Arguments, VirtualHost};
 
 /// The metadata key under which a queue, exchange or binding stores the properties that an AMQP
 /// client declared it with.
-pub(super) const DECLARATION_LABEL: &str = "amqp.declared";
+pub(super) const DECLARATION_LABEL: &str = adoption::LABEL;
 /// Number of entries to request at a time when listing resources from the catalog.
 pub(super) const PAGE_SIZE: u32 = 1_000;
 
@@ -72,8 +73,14 @@ pub(super) struct Declaration {
     /// declared before the cluster's feature level allowed that, so that an upgrade drops nothing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_strict_cycles: bool,
-    /// Whether the queue was created through a protocol other than AMQP, and so has no stored AMQP
-    /// declaration.
+    /// Whether a file of definitions states the arguments, so that it can also remove them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_from_file: bool,
+    /// Set if the queue is `foreign` and follows policies; see [`adoption`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) adopted: Option<Arguments>,
+    /// Whether the queue was created through a protocol other than AMQP. Its arguments are then
+    /// derived from its own settings.
     #[serde(skip)]
     pub(super) foreign: bool,
 }
@@ -132,11 +139,20 @@ impl Queue {
         let label = settings.labels.get(DECLARATION_LABEL);
         let declared = label.and_then(|json| serde_json::from_str::<Declaration>(json).ok());
         let declared = declared.filter(|declared| declared.kind != QueueType::Stream);
-        let declaration = declared.unwrap_or_else(|| Declaration {
-            auto_delete: settings.auto_delete,
-            arguments: arguments_of(&settings),
-            ..Declaration::foreign(QueueType::Classic)
-        });
+        let declaration = match declared {
+            Some(declared) if declared.adopted.is_none() => declared,
+            other => {
+                let Declaration { policy, adopted, .. } = other.unwrap_or_default();
+                let own = adoption::own_settings(&settings);
+                Declaration {
+                    auto_delete: settings.auto_delete,
+                    arguments: arguments_of(own.as_ref().unwrap_or(&settings)),
+                    policy,
+                    adopted,
+                    ..Declaration::foreign(QueueType::Classic)
+                }
+            }
+        };
         Self::new(name, id, settings.priority_max, declaration)
     }
 
@@ -153,11 +169,11 @@ impl Queue {
         (self.kind == QueueType::Quorum).then_some(limit.unwrap_or(DELIVERY_LIMIT))
     }
 
-    /// Whether the queue was created over AMQP or the management API. Policies apply only to such
+    /// Whether the queue was declared over AMQP or the management API. Policies apply only to such
     /// queues.
     #[must_use]
     pub fn is_declared(&self) -> bool {
-        !self.declaration.foreign
+        !self.declaration.foreign || self.declaration.adopted.is_some()
     }
 }
 

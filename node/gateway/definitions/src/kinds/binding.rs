@@ -188,6 +188,21 @@ impl Object for Binding {
         parts.join(", ")
     }
 
+    fn needs(&self) -> Vec<String> {
+        // Pruning a built-in exchange only resets it.
+        let exchanges = [&self.exchange].into_iter().chain(&self.to_exchange);
+        let exchanges = exchanges.filter(|name| catalog::Exchange::built_in(name).is_none());
+        let mut all: Vec<_> = exchanges.map(|name| format!("exchange {name}")).collect();
+        all.extend(self.queue.iter().map(|name| format!("queue {name}")));
+        all.extend(self.topic.iter().map(|name| format!("topic {name}")));
+        all
+    }
+
+    fn likenesses(&self) -> Vec<String> {
+        let (from, to, key) = (&self.exchange, self.name(), &self.key);
+        vec![format!("binding {from:?} to {to}"), format!("binding {from:?} key {key}")]
+    }
+
     fn edit(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
         let (mut spec, route) = self.resolve(catalog)?;
         self.check_ends(&route, catalog)?;

@@ -147,6 +147,10 @@ impl Object for Exchange {
         Ok(edit)
     }
 
+    fn needs(&self) -> Vec<String> {
+        self.alternate.iter().map(|name| format!("exchange {name}")).collect()
+    }
+
     fn missing_target(&self, catalog: &Catalog) -> Option<String> {
         let row = catalog.exchange(&self.name)?;
         let name = row.alternate.as_ref().filter(|name| catalog.exchange(name).is_none())?;

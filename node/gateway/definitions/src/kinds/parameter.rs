@@ -72,7 +72,7 @@ impl Parameter {
             Component::Stream if document.is_object() => {
                 normalize_stream(&document).map_err(|error| wrong(&error))
             }
-            Component::Host | Component::Stream | Component::Global => {
+            Component::Host | Component::Stream | Component::Global | Component::Owner => {
                 Err(wrong(&"expected a JSON object"))
             }
         }
@@ -143,12 +143,16 @@ fn policy_risk(key: &ParameterKey, catalog: &Catalog) -> Option<String> {
     (is_policy && in_host.any(is_declared)).then(|| risk.to_owned())
 }
 
+pub(super) fn has_policies(vhost: &str, catalog: &Catalog) -> bool {
+    let has_any = |kind| catalog.parameters().of(kind, Some(vhost)).next().is_some();
+    has_any(Component::Policy) || has_any(Component::OperatorPolicy)
+}
+
 /// Describes the risk of declaring an existing topic as a stream, which makes it follow policies.
 fn stream_risk(key: &ParameterKey, catalog: &Catalog) -> Option<String> {
-    let has_any = |kind| catalog.parameters().of(kind, Some(key.host.as_str())).next().is_some();
     let is_at_risk = key.component == Component::Stream
         && catalog.topic_named(&host::native(&key.host, &key.name)).is_some()
-        && (has_any(Component::Policy) || has_any(Component::OperatorPolicy));
+        && has_policies(&key.host, catalog);
     is_at_risk.then(|| "policies set the retention of the existing topic".to_owned())
 }
 

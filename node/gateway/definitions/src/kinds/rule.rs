@@ -136,6 +136,12 @@ impl Object for Rule {
         format!("{decision} {who} {} {kind} {name:?}{literal}{acl}", rights.join(","))
     }
 
+    fn likenesses(&self) -> Vec<String> {
+        let Self { who, kind, name, .. } =
+            self.parse().map_or_else(|_| self.clone(), |row| Self::of(&row));
+        vec![format!("rule for {who}"), format!("rule on {kind} {name}")]
+    }
+
     /// A deny rule is in effect whenever the allow rules are. An ACL precedes the rules that could
     /// include it.
     fn rank(&self) -> u32 {
@@ -164,7 +170,7 @@ impl Object for Rule {
         let mut edit = Edit::default();
         if let Some(number) = number_of(&self.parse()?, catalog) {
             if !self.deny.is_empty() {
-                edit.report.warnings.push("other rules may then allow what it denies".to_owned());
+                edit.report.data_loss.push("other rules may then allow what it denies".to_owned());
             }
             edit.step(Command::DeleteRule { number }, async move |it| it.delete_rule(number).await);
         }

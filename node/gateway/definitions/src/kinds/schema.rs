@@ -179,6 +179,23 @@ impl Schema {
         Ok(edit)
     }
 
+    /// Returns the import that restores this version with its id, if it is soft-deleted.
+    fn restoration(&self, registry: &Registry) -> Result<Option<Self>, Refusal> {
+        let row = registry.version(&self.subject, self.version);
+        let row = row.filter(|row| row.is_deleted && self.id.is_none());
+        let Some((row, have)) = row.and_then(|row| Some((row, registry.schema_of(row)?))) else {
+            return Ok(None);
+        };
+        if !comparison::is_same(registry, &self.subject, self.definition()?, &have.definition)? {
+            return Err(invalid(format!(
+                "version {} was deleted and had another schema: add this one as version {}",
+                row.number,
+                self.next_version(registry)
+            )));
+        }
+        Ok(Some(Self { label: self.label.clone(), ..Self::of(row, &have.definition) }))
+    }
+
     fn live<'a>(&self, registry: &'a Registry) -> Option<&'a Version> {
         registry.version(&self.subject, self.version).filter(|row| !row.is_deleted)
     }
@@ -205,6 +222,9 @@ impl Object for Schema {
 
     fn edit(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
         let registry = catalog.schemas();
+        if let Some(import) = self.restoration(registry)? {
+            return import.edit(catalog);
+        }
         let row = self.live(registry);
         let mut edit = match row.zip(row.and_then(|row| registry.schema_of(row))) {
             Some((row, have)) => self.update(row, have, registry)?,

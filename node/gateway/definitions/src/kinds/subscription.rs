@@ -1,13 +1,13 @@
 //! Durable subscriptions and feeds, including KurrentDB's persistent subscriptions.
 
-use kontiki_broker::feeds::{CreateFeed, EventFilter, NewFeed};
-use kontiki_broker::subscriptions::{NewSubscription, PatternSyntax, Start};
+use kontiki_broker::feeds::{CreateFeed, EventFilter, FeedFilter, NewFeed};
+use kontiki_broker::subscriptions::{NewSubscription, PatternSyntax, Start, topic_filter};
 use kontiki_state::catalog::{self, Catalog, Command, CreateSubscription, Feed, FeedOwner};
 use serde::{Deserialize, Serialize};
 
 use super::filter::{self, FilterLanguage, Names, Syntax};
 use super::owner::Owner;
-use super::{find_topic, is_default, is_unmanaged, undefined};
+use super::{find_topic, is_default, is_unmanaged, require_level, undefined};
 use crate::edit::{Edit, Object, Refusal, invalid};
 
 /// The definition of a durable subscription or of a feed.
@@ -78,6 +78,13 @@ impl<const IS_FEED: bool> Subscription<IS_FEED> {
             owner: owner.map(|it| Owner::of(it, catalog)),
             no_owner,
         }
+    }
+
+    /// Returns this definition with the filters of `other`.
+    fn with_filters_of(&self, other: &Self) -> Self {
+        let Self { filter, filter_language, system_events, streams, event_types, .. } =
+            other.clone();
+        Self { filter, filter_language, system_events, streams, event_types, ..self.clone() }
     }
 
     fn start(&self) -> Result<Start, Refusal> {
@@ -179,6 +186,18 @@ fn create(edit: &mut Edit, create: CreateSubscription, no_owner: bool) {
     });
 }
 
+/// Describes a pattern that matches no topic. The topic may follow, but the name may be wrong.
+fn missing_source(create: &CreateSubscription, catalog: &Catalog) -> Option<String> {
+    let pattern = &create.pattern;
+    let is_found = if has_wildcards(pattern) {
+        let filter = topic_filter(pattern, create.syntax).ok()?;
+        catalog.active_topics().any(|row| row.queue.is_none() && filter.allows(&row.name))
+    } else {
+        catalog.topic_named(pattern).is_some()
+    };
+    (!is_found).then(|| format!("no topic matches {pattern:?}"))
+}
+
 fn delete(edit: &mut Edit, name: String, loss: &str) {
     edit.report.data_loss.push(loss.to_owned());
     let command = Command::DeleteSubscription { name: name.clone() };
@@ -206,6 +225,7 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
         let found = catalog.subscription_named(&self.name);
         let Some(old) = found.map(|row| Self::of(row, catalog)) else {
             let mut edit = Edit::between(None, self, &["name"]);
+            edit.report.warnings.extend(missing_source(&command, catalog));
             create(&mut edit, command, self.no_owner);
             return Ok(edit);
         };
@@ -223,14 +243,21 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
             && new.pattern.as_deref().is_some_and(has_wildcards);
         let (mut edit, name) = (Edit::between(Some(&old), &new, &[]), self.name());
         let label = std::mem::replace(&mut new.label, old.label.clone());
-        if old != new {
-            delete(
-                &mut edit,
-                name,
-                "it is replaced and starts again, skipping or repeating records",
-            );
+        let can_change_filters = IS_FEED && require_level("a filter", catalog).is_ok();
+        if old != new && !(can_change_filters && old == new.with_filters_of(&old)) {
+            let loss = "it is replaced and starts again, skipping or repeating records";
+            edit.report.warnings.extend(missing_source(&command, catalog));
+            delete(&mut edit, name, loss);
             create(&mut edit, command, new.no_owner);
-        } else if label != old.label {
+            return Ok(edit);
+        }
+        if old != new {
+            let (filter, events) = (command.filter, command.feed.unwrap_or_default().events);
+            let change = FeedFilter { name: name.clone(), filter, events };
+            let command = Command::SetFeedFilter(Box::new(change.clone()));
+            edit.step(command, async move |session| session.set_feed_filter(change).await);
+        }
+        if label != old.label {
             let command = Command::SetFeedLabel { name: name.clone(), label: label.clone() };
             edit.step(command, async move |session| session.set_feed_label(&name, label).await);
         }
@@ -243,6 +270,11 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
             delete(&mut edit, self.name(), "its positions are deleted");
         }
         Ok(edit)
+    }
+
+    fn needs(&self) -> Vec<String> {
+        let topics = self.pattern.iter().chain(&self.store).map(|name| format!("topic {name}"));
+        topics.chain(self.queue.iter().map(|name| format!("queue {name}"))).collect()
     }
 
     fn missing_target(&self, catalog: &Catalog) -> Option<String> {

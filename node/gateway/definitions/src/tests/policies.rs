@@ -10,7 +10,7 @@ exchange = [{ name = 'in', kind = 'fanout', labels.'amqp.declared' = '{"type":"f
 parameter = [{ kind = 'stream', vhost = '/', name = 'log', value = '{"kind":"stream"}' }]
 "#;
 
-async fn set_policy(node: &TestNode, definition: Value) {
+pub(super) async fn set_policy(node: &TestNode, definition: Value) {
     let value = json!({ "pattern": ".*", "definition": definition }).to_string();
     let policy = json!({ "kind": "policy", "vhost": "/", "name": "p", "value": value });
     converge(&node.session(), &[json!({ "parameter": policy }).to_string()], None).await;

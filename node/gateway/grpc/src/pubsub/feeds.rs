@@ -67,5 +67,6 @@ fn partition_to_wire(progress: FeedPartition) -> v1::FeedPartition {
     (wire.topic, wire.partition) = (progress.topic, progress.partition);
     (wire.offset, wire.end_offset) = (progress.offset, progress.end_offset);
     (wire.lag, wire.error) = (Some(progress.lag), progress.error);
+    wire.missed = progress.missed;
     wire
 }

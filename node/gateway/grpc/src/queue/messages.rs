@@ -178,16 +178,15 @@ pub(super) fn release_action(
     failed: bool,
     unattempted: bool,
 ) -> Result<Action, Error> {
-    if unattempted {
-        if failed || delay_ms.is_some() {
-            let expected = "false if failed or delay_ms is set";
-            return Err(Error::invalid("unattempted", true, expected));
-        }
-        return Ok(Action::Return);
-    }
     let delay_ms =
         delay_ms.map(|delay| fields::in_range("delay_ms", delay, i64::MAX)).transpose()?;
-    Ok(Action::Release { delay_ms, failed })
+    match (unattempted, failed) {
+        (true, true) => Err(Error::invalid("unattempted", true, "false if failed is set")),
+        (true, false) => {
+            Ok(delay_ms.map_or(Action::Return, |delay_ms| Action::Postpone { delay_ms }))
+        }
+        (false, _) => Ok(Action::Release { delay_ms, failed }),
+    }
 }
 
 pub(super) fn extend_action(lease_ms: u64) -> Result<Action, Error> {
@@ -280,9 +279,8 @@ mod tests {
         assert!(message_from_wire(wrong).expect_err("too long").detail.starts_with("delay_ms is"));
         assert_eq!(parse_lease(0), Ok(None));
         assert_eq!(release_action(None, false, true), Ok(Action::Return));
-        for (delay_ms, failed) in [(Some(1), false), (None, true)] {
-            let error = release_action(delay_ms, failed, true).expect_err("conflicting fields");
-            assert!(error.detail.starts_with("unattempted is true"), "{error}");
-        }
+        assert_eq!(release_action(Some(1), false, true), Ok(Action::Postpone { delay_ms: 1 }));
+        let error = release_action(None, true, true).expect_err("conflicting fields");
+        assert!(error.detail.starts_with("unattempted is true"), "{error}");
     }
 }

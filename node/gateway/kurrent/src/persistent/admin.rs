@@ -83,6 +83,8 @@ impl Admin {
         let restart = Box::pin(self.restart_offset(&old, &settings)).await?;
         let mut new = old.clone();
         new.definition.version = old.definition.version.saturating_add(1);
+        let ignores_start =
+            old.definition.has_checkpoint && settings.start != old.definition.settings.start;
         if !old.definition.has_checkpoint {
             new.definition.revision_min =
                 old.definition.revision_min.min(revision_min(&key, &settings));
@@ -93,6 +95,13 @@ impl Admin {
             obsolete.push(old);
         } else {
             Box::pin(self.alter(&new)).await.map_err(status)?;
+        }
+        if ignores_start {
+            tracing::warn!(
+                subscription = ?key.description(),
+                "the new start of a persistent subscription has no effect, because it has a \
+                 checkpoint; to rewind it, delete it and create it again"
+            );
         }
         // A replay that started during the update moves its events into a replaced queue.
         loop {

@@ -116,7 +116,7 @@ impl Key {
         [("stream-name", self.source_name()), ("group-name", self.group.as_str())]
     }
 
-    fn description(&self) -> String {
+    pub(super) fn description(&self) -> String {
         let (group, source) = (self.group.escape_debug(), self.source_name().escape_debug());
         format!("group {group} on stream {source}")
     }

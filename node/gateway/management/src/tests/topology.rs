@@ -36,7 +36,7 @@ async fn every_argument_maps_to_its_setting() {
 }
 
 #[tokio::test]
-async fn a_native_queue_can_be_declared_and_has_no_policy() {
+async fn a_declared_native_queue_follows_policies_and_keeps_its_overflow() {
     let node = node().await;
     let (queue, settings) = ("q".to_owned(), [("length_max".to_owned(), "2".to_owned())].into());
     let create = queues::Create { queue, settings, validate_only: false, if_not_exists: false };
@@ -53,7 +53,7 @@ async fn a_native_queue_can_be_declared_and_has_no_policy() {
     let publish =
         Publish { exchange: String::new(), messages, timeout: std::time::Duration::from_secs(60) };
     let published = node.session().publish(publish).await.unwrap();
-    assert_eq!(published.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false]);
+    assert_eq!(published.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, false, false]);
 }
 
 #[tokio::test]

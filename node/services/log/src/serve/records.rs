@@ -2,6 +2,7 @@
 //! payloads.
 
 use bytes::Bytes;
+use kontiki_shards::discards::Reason;
 use kontiki_shards::leader_read::{
     RECHECK_INTERVAL, ReadAhead, ReadContext, ReadOutput, StorageResult, deleted_error, is_purged,
 };
@@ -235,7 +236,10 @@ async fn respond(
             PartitionPlan::Moved => Err(Error::moved()),
             PartitionPlan::Queue => Err(IsAQueue(PartitionId(requested.partition)).into()),
             PartitionPlan::Missing => Err(reading.missing_error(requested.partition)),
-            PartitionPlan::OutOfRange(state) => Err(out_of_range(requested.offset, &state)),
+            PartitionPlan::OutOfRange(state) => {
+                count_missed(reading, (requested.partition, &state), requested.offset);
+                Err(out_of_range(requested.offset, &state))
+            }
             PartitionPlan::Read { state, visible } => {
                 let VisibleBatches { batches, mut next, mut aborted } = visible;
                 let (mut count, mut damage, planned_next) = (0, None, next);
@@ -293,6 +297,15 @@ fn in_request_order(
     });
     payloads.rotate_right(batches.sum());
     ReadOutput { response: Response::Fetched(parts), payloads }
+}
+
+fn count_missed(reading: &ReadContext<'_>, (id, state): (u64, &PartitionState), offset: u64) {
+    let missed = super::missed_from(state, offset);
+    if missed > 0
+        && let Some((topic, _)) = super::select::topic_and_index(reading.node, PartitionId(id))
+    {
+        reading.node.discards.record(Reason::Overtaken, &topic, missed);
+    }
 }
 
 fn out_of_range(offset: u64, state: &PartitionState) -> Error {

@@ -14,7 +14,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_filter::{Evaluation, Filter, Meta};
 use kontiki_records::{BatchBuilder, Compression, Decompressor, Limits, RecordRef};
-use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::filters::{YIELD_STEPS, YieldBudget};
 use kontiki_shards::leader_read::{
@@ -24,6 +23,7 @@ use kontiki_shards::options::bounds::BATCH_BYTES_MAX;
 use kontiki_shards::wire::{
     Attach, Isolation, Positions, Response, Select, SelectPart, SelectedPart, SelectedRecords,
 };
+use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read::{self, BatchReadPlan, FetchLimit};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId, SubscriptionId};
@@ -43,8 +43,9 @@ const RECORD_WORK_BYTES: usize = 16 << 10;
 
 /// The batches to examine in one partition, or the partition's error.
 enum PartitionPlan {
-    /// Batches starting at offset `from`; `end` is the log end offset.
-    Read { from: Offset, end: Offset, visible: VisibleBatches },
+    /// Batches starting at offset `from`; `end` is the log end offset. Retention has deleted
+    /// `missed` of the requested offsets.
+    Read { from: Offset, end: Offset, missed: u64, visible: VisibleBatches },
     /// The partition cannot be read: it is deleted or moving, or belongs to a queue.
     Failed(Error),
 }
@@ -157,7 +158,8 @@ fn plan_partition(
         }
     }
     let moved = visible.next.0 != part.offset;
-    Ok(moved.then_some(PartitionPlan::Read { from, end, visible }))
+    let missed = super::missed_from(&state, part.offset);
+    Ok(moved.then_some(PartitionPlan::Read { from, end, missed, visible }))
 }
 
 async fn respond(
@@ -172,8 +174,8 @@ async fn respond(
     let mut budget = Budget::new(log, plan.bytes_max);
     let mut ahead = plan.read_ahead();
     for (id, planned) in plan.parts {
-        let (from, end, visible) = match planned {
-            PartitionPlan::Read { from, end, visible } => (from, end, visible),
+        let (from, end, missed, visible) = match planned {
+            PartitionPlan::Read { from, end, missed, visible } => (from, end, missed, visible),
             PartitionPlan::Failed(error) => {
                 parts.push(SelectedPart::Failed { partition: id.0, failed: error.into() });
                 continue;
@@ -181,7 +183,7 @@ async fn respond(
         };
         // An unknown partition means that this node or the requesting node has a stale catalog. The
         // error makes the requesting node check its catalog before it retries.
-        let Some((topic, partition)) = topic_and_index(log, id) else {
+        let Some((topic, partition)) = topic_and_index(&log.node, id) else {
             parts.push(SelectedPart::Failed { partition: id.0, failed: deleted_error().into() });
             continue;
         };
@@ -190,6 +192,7 @@ async fn respond(
             partition: id.0,
             next_offset: from.0,
             end_offset: end.0,
+            missed: (missed > 0).then_some(missed),
             ..SelectedRecords::default()
         };
         let mut damage = None;
@@ -230,8 +233,8 @@ async fn respond(
     Ok(ReadOutput { response: Response::Selected(parts), payloads })
 }
 
-fn topic_and_index(log: &Log, id: PartitionId) -> Option<(String, u32)> {
-    log.node.catalog.read(|catalog| {
+pub(super) fn topic_and_index(node: &Node, id: PartitionId) -> Option<(String, u32)> {
+    node.catalog.read(|catalog| {
         let location = catalog.partition(id)?;
         Some((catalog.topic(location.topic)?.name.clone(), location.index))
     })
@@ -326,7 +329,10 @@ impl Budget {
                     offsets.push(offset);
                 }
                 Ok(false) => selected.unmatched += 1,
-                Err(_) => selected.failed += 1,
+                Err(_) => {
+                    selected.failed += 1;
+                    selected.failed_offsets.push(offset);
+                }
             }
             self.records -= 1;
             selected.next_offset = offset + 1;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::commit::{self, ByShard};
 use super::cursors::Cursors;
-use super::start;
+use super::{MatchCounts, start};
 use crate::Log;
 
 /// The delays before the deletion of a pinned position is repeated.
@@ -37,6 +37,11 @@ impl Log {
         let partitions = ByShard::from([(location.shard, vec![(location.partition, ())])]);
         let starts = start::resolve_for(self, row, &partitions, deadline).await?;
         Ok(starts.get(&location.partition).copied().unwrap_or(0))
+    }
+
+    /// Adds the records that a feed has examined to the metrics and findings of subscriptions.
+    pub fn count_examined(&self, feed: &str, counts: MatchCounts) {
+        self.sessions.count(feed, counts);
     }
 }
 

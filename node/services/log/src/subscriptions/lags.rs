@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use kontiki_raft::Shard;
-use kontiki_shards::is_ready_leader;
+use kontiki_shards::{discards, is_ready_leader};
 use kontiki_state::partition::{PartitionState, PositionKey, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
@@ -39,6 +39,11 @@ pub struct SubscriptionLag {
     pub records: u64,
     /// Append time of the oldest unacknowledged record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
+    /// Number of records that retention has deleted before they were acknowledged.
+    missed: u64,
+    /// The part of `missed` in the partitions whose positions have not passed the deleted records,
+    /// or have only recently.
+    pub recently_missed: u64,
     /// Time of the subscription's last commit, in milliseconds since the Unix epoch.
     committed_ms: i64,
 }
@@ -46,6 +51,8 @@ pub struct SubscriptionLag {
 impl SubscriptionLag {
     fn add(&mut self, other: Self) {
         self.records += other.records;
+        self.missed += other.missed;
+        self.recently_missed += other.recently_missed;
         self.committed_ms = self.committed_ms.max(other.committed_ms);
         self.oldest_ms = self.oldest_ms.into_iter().chain(other.oldest_ms).min();
     }
@@ -137,8 +144,12 @@ async fn scan_page(
             let unread = position.offset.0..state.last_stable_offset().0;
             let Backlog { records, oldest_ms, .. } =
                 counter.count(of.partition, state, unread).await?;
-            let committed_ms = position.committed_ms;
-            found.push((of.subscription, SubscriptionLag { records, oldest_ms, committed_ms }));
+            let (committed_ms, missed) = (position.committed_ms, position.missed_in(state));
+            let since = Duration::from_millis(shard.time_ms().abs_diff(position.missed_ms));
+            let is_recent = missed > position.missed || since < discards::RECENT;
+            let recently_missed = if is_recent { missed } else { 0 };
+            let lag = SubscriptionLag { records, oldest_ms, missed, recently_missed, committed_ms };
+            found.push((of.subscription, lag));
         }
     }
     Ok((found, last))
@@ -157,15 +168,34 @@ pub(crate) fn local_lags(log: &Log) -> BTreeMap<SubscriptionId, SubscriptionLag>
     all
 }
 
+/// The name and help of the gauges of each subscription.
+const GAUGES: [(&str, &str); 3] = [
+    (
+        "broker_subscription_behind_records",
+        "Unacknowledged records of a durable subscription on the shards that this node leads; sum \
+         over all nodes",
+    ),
+    (
+        "broker_subscription_behind_seconds",
+        "Age in seconds of a durable subscription's oldest unacknowledged record; take the maximum \
+         over all nodes",
+    ),
+    (
+        "broker_subscription_missed_records",
+        "Records that retention has deleted before a durable subscription acknowledged them, since \
+         its creation; sum over all nodes",
+    ),
+];
+
 /// Collector that exports subscription lag on `/metrics`.
 #[derive(Debug)]
 pub(crate) struct LagCollector(pub(crate) Weak<Log>);
 
 impl LagCollector {
-    /// Returns (name, lag in records, lag in seconds) for each exported subscription, and the
-    /// number left out. Subscriptions with a consumer come first, by descending lag, then the
-    /// others by most recent commit.
-    fn samples(log: &Log) -> (Vec<(String, u64, u64)>, usize) {
+    /// Returns the name and the [`GAUGES`] of each exported subscription, and the number left out.
+    /// Subscriptions with a consumer come first, by descending lag, then the others by most recent
+    /// commit.
+    fn samples(log: &Log) -> (Vec<(String, [u64; 3])>, usize) {
         let found = local_lags(log);
         let mut all: Vec<(String, SubscriptionLag)> = log.node.catalog.read(|catalog| {
             let name = |id: SubscriptionId| catalog.subscription(id).map(|row| row.name.clone());
@@ -180,7 +210,7 @@ impl LagCollector {
         let now_ms = log.node.time_ms();
         let rows = all.into_iter().map(|(name, lag)| {
             let age_ms = lag.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
-            (name, lag.records, u64::try_from(age_ms / 1_000).unwrap_or(0))
+            (name, [lag.records, u64::try_from(age_ms / 1_000).unwrap_or(0), lag.missed])
         });
         let mut rows: Vec<_> = rows.collect();
         rows.sort();
@@ -191,21 +221,12 @@ impl LagCollector {
 impl Collector for LagCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let (rows, omitted) = self.0.upgrade().map(|log| Self::samples(&log)).unwrap_or_default();
-        let help = "Unacknowledged records of a durable subscription on the shards that this node \
-                    leads; sum over all nodes";
-        let name = "broker_subscription_behind_records";
-        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (subscription, records, _) in &rows {
-            let labels = [("subscription", subscription.as_str())];
-            ConstGauge::new(*records).encode(family.encode_family(&labels)?)?;
-        }
-        let help = "Age in seconds of a durable subscription's oldest unacknowledged record; take \
-                    the maximum over all nodes";
-        let name = "broker_subscription_behind_seconds";
-        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (subscription, _, seconds) in &rows {
-            let labels = [("subscription", subscription.as_str())];
-            ConstGauge::new(*seconds).encode(family.encode_family(&labels)?)?;
+        for (at, (name, help)) in GAUGES.into_iter().enumerate() {
+            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for (subscription, values) in &rows {
+                let labels = [("subscription", subscription.as_str())];
+                ConstGauge::new(values[at]).encode(family.encode_family(&labels)?)?;
+            }
         }
         let help = "Durable subscriptions with positions on this node whose lag is not exported";
         let name = "broker_subscriptions_omitted";

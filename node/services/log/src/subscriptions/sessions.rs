@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use kontiki_proto::node::subscriptions_response;
 use kontiki_shards::Error;
+use kontiki_shards::discards::{Discards, Reason};
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 use crate::metrics::SubscriptionMetrics;
@@ -48,6 +49,7 @@ pub struct OpenSubscription {
 pub(crate) struct Sessions {
     state: Mutex<SessionTable>,
     metrics: SubscriptionMetrics,
+    discards: Arc<Discards>,
 }
 
 #[derive(Debug, Default)]
@@ -68,12 +70,22 @@ struct Counters {
 pub(crate) struct Session {
     sessions: Arc<Sessions>,
     number: u64,
+    /// Empty for an ephemeral subscription.
+    name: String,
     counters: Arc<Counters>,
 }
 
 impl Sessions {
-    pub(crate) fn new(metrics: SubscriptionMetrics) -> Self {
-        Self { state: Mutex::default(), metrics }
+    pub(crate) fn new(metrics: SubscriptionMetrics, discards: &Arc<Discards>) -> Self {
+        Self { state: Mutex::default(), metrics, discards: Arc::clone(discards) }
+    }
+
+    /// Adds the records that a subscription has examined to the node's totals.
+    pub(crate) fn count(&self, name: &str, counts: MatchCounts) {
+        self.metrics.matched.inc_by(counts.matched);
+        self.metrics.unmatched.inc_by(counts.unmatched);
+        self.metrics.filter_errors.inc_by(counts.failed);
+        self.discards.record(Reason::SubscriptionFilter, name, counts.failed);
     }
 
     /// Registers an open subscription.
@@ -97,12 +109,12 @@ impl Sessions {
             text.push_str(" [...]");
         }
         state.last += 1;
-        let number = state.last;
+        let (number, name) = (state.last, open.name.clone());
         let counters = Arc::<Counters>::default();
         state.open.insert(number, (open, Arc::clone(&counters)));
         drop(state);
         self.metrics.open.inc();
-        Ok(Session { sessions: Arc::clone(self), number, counters })
+        Ok(Session { sessions: Arc::clone(self), number, name, counters })
     }
 
     /// Returns all open subscriptions with their current counts.
@@ -136,10 +148,15 @@ impl Session {
         self.counters.matched.fetch_add(counts.matched, Ordering::Relaxed);
         self.counters.unmatched.fetch_add(counts.unmatched, Ordering::Relaxed);
         self.counters.failed.fetch_add(counts.failed, Ordering::Relaxed);
-        let metrics = &self.sessions.metrics;
-        metrics.matched.inc_by(counts.matched);
-        metrics.unmatched.inc_by(counts.unmatched);
-        metrics.filter_errors.inc_by(counts.failed);
+        self.sessions.count(&self.name, counts);
+    }
+
+    /// Counts the records that retention has deleted ahead of an ephemeral subscription. The
+    /// positions of a durable one count them instead.
+    pub(crate) fn count_missed(&self, topic: &str, missed: Option<u64>) {
+        if let Some(missed) = missed.filter(|_| self.name.is_empty()) {
+            self.sessions.discards.record(Reason::Overtaken, topic, missed);
+        }
     }
 }
 

@@ -513,6 +513,7 @@ impl SubscriptionStream {
         let (unmatched, failed) = (selected.unmatched, selected.failed);
         self.session.count(MatchCounts { matched, unmatched, failed });
         let Some(part) = self.cursors.all.get_mut(&id) else { return Ok(false) };
+        self.session.count_missed(&part.topic, selected.missed);
         let requested_offset = part.next;
         if next < requested_offset {
             self.cursors.rewind(id, next);

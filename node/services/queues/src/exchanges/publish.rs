@@ -232,7 +232,7 @@ impl Queues {
             let result = router.route(at, publication).await.and_then(|routed| {
                 let mut routed =
                     unfinished(publication).map_or(routed, |it| it.destinations.clone());
-                diversions.remove_blocked(&mut routed);
+                diversions.remove_blocked(&mut routed, &self.node.discards);
                 count_copies(routed.len(), &mut copies)?;
                 let validated = self.add_deliveries(at, routed, &mut deliveries);
                 let message = &publication.message;

@@ -1,6 +1,7 @@
 //! Prepares the messages of a publish and finds their destinations. It stores nothing.
 
 use kontiki_records::Header;
+use kontiki_shards::discards::Reason;
 use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::{FeatureLevel, host};
@@ -38,6 +39,12 @@ impl Queues {
         let is_delayed = self.may_publish(exchange)?;
         let (now_ms, turn) = (self.node.timestamp_ms(), YieldBudget::default());
         Ok(PublishRouter { queues: self, exchange, is_delayed, now_ms, deadline, turn })
+    }
+
+    /// Counts the binding filters that failed on a message for `exchange`.
+    pub(crate) fn count_filter_errors(&self, exchange: &str, errors: u64) {
+        self.metrics.binding_filter_errors.inc_by(errors);
+        self.node.discards.record(Reason::BindingFilter, exchange, errors);
     }
 
     /// Checks that clients may publish to an exchange, and returns whether it delays messages.
@@ -90,7 +97,7 @@ impl PublishRouter<'_> {
         // Binding filters can be slow, so enforce the deadline while routing.
         let routed = queues.route(exchange, &keys, content, &mut self.turn);
         let routed = timeout_at(self.deadline, routed).await.map_err(|_| timed_out())??;
-        queues.metrics.binding_filter_errors.inc_by(routed.filter_errors);
+        queues.count_filter_errors(exchange, routed.filter_errors);
         // Only now, so that binding filters do not see the keys.
         if publication.keeps_bcc && queues.node.supports(FeatureLevel::AMQP_DEAD_LETTERS) {
             keys::store_bcc(&mut publication.message.headers, &publication.bcc);

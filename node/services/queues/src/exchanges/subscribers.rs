@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use kontiki_filter::Meta;
 use kontiki_records::Header;
+use kontiki_shards::discards::{Discards, Reason};
 use kontiki_shards::filters::{self, NamedHeaders, YieldBudget};
 use kontiki_shards::{Error, Kind};
 use kontiki_state::catalog::{Binding, Catalog, Destination, sns};
@@ -135,9 +136,14 @@ impl<'a> Diversions<'a> {
         Self { subscribers, blocked, with_dead_letter, diverted: BTreeSet::new() }
     }
 
-    pub(super) fn remove_blocked(&self, queues: &mut Vec<TopicId>) {
-        if !self.blocked.is_empty() {
-            queues.retain(|queue| !self.blocked.contains(queue));
+    /// Removes the blocked queues from a message's destinations, and counts the lost copies.
+    pub(super) fn remove_blocked(&self, queues: &mut Vec<TopicId>, discards: &Discards) {
+        for queue in queues.extract_if(.., |queue| self.blocked.contains(queue)) {
+            if !self.with_dead_letter.contains(&queue)
+                && let Some(it) = self.subscribers.iter().find(|it| it.queue_id() == Some(queue))
+            {
+                discards.record(Reason::PolicyDenied, &it.queue, 1);
+            }
         }
     }
 

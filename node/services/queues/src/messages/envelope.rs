@@ -10,6 +10,7 @@ use kontiki_state::queue::{FailedAttempt, FailureHistory, FailureKind, RedriveSp
 
 use crate::messages::address::caller_deadline;
 use crate::messages::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};
+use crate::messages::path::PATH;
 use crate::messages::receipt::Ids;
 use crate::messages::{deaths, origin};
 
@@ -17,9 +18,14 @@ use crate::messages::{deaths, origin};
 pub const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
 /// Header with the reason why a message was last dead-lettered.
 pub const REASON: &[u8] = b"kontiki.dlq.reason";
+/// Header with the id under which a moved message was first delivered. Unlike [`ORIGINAL_ID`], it
+/// survives SQS's move tasks, and is absent from messages that an earlier release has moved, whose
+/// consumers know them by their current id.
+const MESSAGE_ID: &str = "kontiki.dlq.message-id";
+const ORIGINAL_ID: &str = "kontiki.dlq.original-id";
 /// Headers that are set when a message is first dead-lettered, and kept afterwards.
 const FIRST: [&str; 4] = [
-    "kontiki.dlq.original-id",
+    ORIGINAL_ID,
     "kontiki.dlq.original-queue",
     "kontiki.dlq.first-failed-at",
     "kontiki.dlq.original-sent-at",
@@ -74,8 +80,18 @@ pub fn envelope(
 ) -> Record {
     let mut record = bare(record);
     let headers = &mut record.headers;
+    let target = outgoing.transfer.explicit_target();
+    // The copies that a delay queue's exchange makes are new to their consumers, and must differ.
+    let is_published = target.is_none() && !direct && outgoing.message.acquired == 0;
+    if !is_published && deaths::text(headers, MESSAGE_ID).is_none() {
+        // A redriven dead letter was delivered in the queue in which it failed.
+        let is_dead_letter = target.is_some() && deaths::text(headers, PATH).is_some();
+        let original = deaths::text(headers, ORIGINAL_ID).filter(|_| is_dead_letter);
+        let id = original.map_or_else(|| ids.message_id(outgoing.offset), str::to_owned);
+        headers.push(Header::new(MESSAGE_ID, id));
+    }
     // A move to a queue that the operator named clears the message's dead-letter history.
-    if let Some(target) = outgoing.transfer.explicit_target() {
+    if let Some(target) = target {
         origin::restore(headers, source, target);
         deaths::clear(headers);
     } else {
@@ -151,7 +167,6 @@ mod tests {
     use kontiki_storage::id::{Offset, PartitionId};
 
     use super::*;
-    use crate::messages::path::PATH;
 
     fn outgoing(transfer: Transfer) -> OutboxRow {
         let message = Message {
@@ -226,7 +241,25 @@ mod tests {
         assert_eq!(headers.iter().filter(|header| header.starts_with(PATH)).count(), 1);
         assert!(headers.iter().any(|header| header == path), "{headers:?}");
         let headers = moved(Transfer::Diverted { target: "jobs".to_owned() }, None, &previous);
-        assert_eq!(headers, [""; 0]);
+        assert_eq!(headers, ["kontiki.dlq.message-id 5-7"]);
+    }
+
+    #[test]
+    fn a_moved_message_keeps_the_id_that_its_consumer_knows() {
+        let redrive = || Transfer::Diverted { target: "jobs".to_owned() };
+        let (original, path) = (Header::new(ORIGINAL_ID, "1-0"), Header::new(PATH, "a rejected 1"));
+        for (transfer, previous, expected) in [
+            (Transfer::Rejected, vec![], "5-7"),
+            (Transfer::Rejected, vec![Header::new(MESSAGE_ID, "2-0")], "2-0"),
+            (redrive(), vec![Header::new(MESSAGE_ID, "2-0"), original.clone()], "2-0"),
+            // An earlier release has dead-lettered the first, and has also redriven the second.
+            (redrive(), vec![original.clone(), path], "1-0"),
+            (Transfer::Rejected, vec![original], "5-7"),
+        ] {
+            let mut headers = moved(transfer, None, &previous);
+            headers.retain(|header| header.starts_with(MESSAGE_ID));
+            assert_eq!(headers, [format!("{MESSAGE_ID} {expected}")]);
+        }
     }
 
     #[test]

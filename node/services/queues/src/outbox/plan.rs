@@ -335,7 +335,7 @@ async fn routed(
     };
     let all: Vec<&str> = keys.iter().map(String::as_str).collect();
     let matched = queues.route(exchange, &all, content, turn).await?;
-    queues.metrics.binding_filter_errors.inc_by(matched.filter_errors);
+    queues.count_filter_errors(exchange, matched.filter_errors);
     // A message routed back to its own queue could loop forever, so exclude that queue unless its
     // settings allow it.
     let to_self = source.settings.rejected_may_return;

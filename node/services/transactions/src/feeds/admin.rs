@@ -1,18 +1,20 @@
-//! Creates, labels, lists and describes feeds. The log service deletes them like other durable
+//! Creates, changes, lists and describes feeds. The log service deletes them like other durable
 //! subscriptions.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use kontiki_events::filter::CompiledFilter;
-use kontiki_log::subscriptions::{Lag, NewSubscription, PatternSyntax, Start, topic_filter};
+use kontiki_log::subscriptions::{
+    Lag, NewSubscription, PatternSyntax, Start, check_filter, topic_filter,
+};
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{Positions, Response, call};
 use kontiki_shards::{Code, Error, Kind, NameFilter, RetryPolicy, boxed};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::{Command, FeatureLevel, Feed, FeedOwner};
-use kontiki_state::partition::PositionKey;
+use kontiki_state::catalog::{Command, FeatureLevel, Feed, FeedFilter, FeedOwner};
+use kontiki_state::partition::{PositionKey, read};
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
 use tokio::time::Instant;
 
@@ -57,7 +59,7 @@ impl Feeds {
     }
 
     async fn create_subscription(&self, create: NewSubscription, feed: Feed) -> Result<(), Error> {
-        self.check_level()?;
+        self.check_level("feeds", FeatureLevel::EVENTS)?;
         CompiledFilter::new(&feed.events)?;
         self.queues.queue(&feed.queue)?;
         // Subscriptions never match queues, so such a feed would copy nothing.
@@ -87,8 +89,23 @@ impl Feeds {
     /// The feed does not exist, the label is too long, or the catalog is unavailable.
     #[boxed]
     pub async fn set_label(&self, name: &str, label: String) -> Result<(), Error> {
-        self.check_level()?;
-        let command = Command::SetFeedLabel { name: name.to_owned(), label };
+        self.check_level("feeds", FeatureLevel::EVENTS)?;
+        self.alter(Command::SetFeedLabel { name: name.to_owned(), label }).await
+    }
+
+    /// Replaces the filters of a feed, which keeps its positions.
+    ///
+    /// # Errors
+    /// The feed does not exist, a filter is invalid, or the catalog is unavailable.
+    #[boxed]
+    pub async fn set_filter(&self, change: FeedFilter) -> Result<(), Error> {
+        self.check_level("changes of a feed's filter", FeatureLevel::OWNED_DEFINITIONS)?;
+        CompiledFilter::new(&change.events)?;
+        check_filter(change.filter.as_ref())?;
+        self.alter(Command::SetFeedFilter(Box::new(change))).await
+    }
+
+    async fn alter(&self, command: Command) -> Result<(), Error> {
         let deadline = self.node.default_deadline();
         self.node.propose_to_catalog(command, RetryPolicy::Always, deadline).await.into_result()?;
         self.node.sync_catalog_all().await;
@@ -134,15 +151,15 @@ impl Feeds {
             return Err(error.clone());
         }
         let mut partitions: Vec<FeedPartition> = lags.into_iter().map(progress).collect();
+        Box::pin(self.add_pause_reasons(row.id, &mut partitions, deadline)).await;
         // An idle copier notices a deleted queue late, so the catalog is the better source.
-        match self.queues.queue(&info.queue) {
-            Ok(_) => Box::pin(self.add_pause_reasons(row.id, &mut partitions, deadline)).await,
-            Err(error) => partitions.iter_mut().for_each(|it| it.error.clone_from(&error.detail)),
+        if let Err(error) = self.queues.queue(&info.queue) {
+            partitions.iter_mut().for_each(|it| it.error.clone_from(&error.detail));
         }
         Ok((info, partitions))
     }
 
-    /// Asks the partitions' leaders why the feed is paused.
+    /// Asks the partitions' leaders why the feed is paused, and how many records it has missed.
     async fn add_pause_reasons(
         &self,
         feed: SubscriptionId,
@@ -164,10 +181,12 @@ impl Feeds {
                 chunks.push(chunk);
             }
         }
-        for (chunk, reasons) in chunks.into_iter().zip(join_all(requests).await) {
-            let reasons = reasons.unwrap_or_else(|error| vec![error.detail; chunk.len()]);
-            for ((index, _), reason) in chunk.iter().zip(reasons) {
+        for (chunk, found) in chunks.into_iter().zip(join_all(requests).await) {
+            let (reasons, missed) =
+                found.unwrap_or_else(|error| (vec![error.detail; chunk.len()], Vec::new()));
+            for (at, ((index, _), reason)) in chunk.iter().zip(reasons).enumerate() {
                 partitions[*index].error = reason;
+                partitions[*index].missed = missed.get(at).copied().unwrap_or(0);
             }
         }
     }
@@ -177,7 +196,7 @@ impl Feeds {
         shard: ShardId,
         request: Positions,
         deadline: Instant,
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<(Vec<String>, Vec<u64>), Error> {
         Ok(self.node.read_shard(shard, call::FeedPauses(request), deadline).await?.0)
     }
 
@@ -190,21 +209,28 @@ impl Feeds {
         reading: &ReadContext<'_>,
         request: &Positions,
     ) -> Result<ReadOutput, Error> {
-        reading.read_confirmed(|_, _| Ok(())).await?;
         let subscription = SubscriptionId(request.subscription);
+        let missed = reading.read_confirmed(|view, space| {
+            let missed = |id: PartitionId| {
+                let position = read::position(view, space, id, subscription)?;
+                let found = position.zip(read::partition(view, space, id)?);
+                Ok(found.map_or(0, |(position, state)| position.missed_in(&state)))
+            };
+            request.partitions.iter().copied().map(PartitionId).map(missed).collect()
+        });
+        let missed: Vec<u64> = missed.await?;
         let key = |id: &u64| PositionKey { partition: PartitionId(*id), subscription };
         let reasons = request.partitions.iter().map(|id| self.statuses.reason(key(id)));
-        Ok(Response::FeedPauses(reasons.collect()).into())
+        Ok(Response::FeedPauses(reasons.collect(), Some(missed)).into())
     }
 
-    fn check_level(&self) -> Result<(), Error> {
+    fn check_level(&self, what: &str, needed: FeatureLevel) -> Result<(), Error> {
         self.node.check_level(|current| {
-            let needed = FeatureLevel::EVENTS;
             if current >= needed {
                 return Ok(());
             }
             let detail = format!(
-                "feeds require feature level {needed}, but the cluster is at {current}: upgrade \
+                "{what} require feature level {needed}, but the cluster is at {current}: upgrade \
                  all nodes, then run `kontiki cluster raise-feature-level`"
             );
             Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
@@ -217,5 +243,5 @@ fn progress(Lag { topic, partition, outcome, records: lag }: Lag) -> FeedPartiti
         Ok(offsets) => (offsets, String::new()),
         Err(error) => ((0, 0), error.detail),
     };
-    FeedPartition { topic: topic.to_string(), partition, offset, end_offset, lag, error }
+    FeedPartition { topic: topic.to_string(), partition, offset, end_offset, lag, missed: 0, error }
 }

@@ -4,9 +4,11 @@
 //! saw. A unit of a former leader, or one with an unknown outcome, either changes or pins the
 //! position, so the next unit is refused. After any failure, the copier reads the position again.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_log::subscriptions::MatchCounts;
 use kontiki_queues::{NewMessage, staging};
 use kontiki_records::Record;
 use kontiki_shards::batch::replication_time;
@@ -117,13 +119,13 @@ impl Copier {
         let _permit = service.active.acquire().await.expect("the semaphore is never closed");
         let replica = self.source.replica(&service.node)?;
         let reading = source::context(&service.node, &replica);
-        let Some(end) = self.source.end(&reading).await? else {
+        let Some(Range { start: expired_to, end }) = self.source.range(&reading).await? else {
             // A deleted partition needs no checkpoint.
             self.stored = None;
             return Ok(Progress::CaughtUp);
         };
         if self.stored.is_none() {
-            self.load(&reading).await?;
+            self.load(&reading, expired_to).await?;
         }
         let mut progress = Progress::CaughtUp;
         if self.next < end {
@@ -132,9 +134,15 @@ impl Copier {
             if selection.records.is_empty() {
                 progress = Progress::Unmatched;
             }
-            let Selection { records, next, returned } = selection;
+            let Selection { records, next, returned, failed, unmatched } = selection;
             let copied = self.copy(&records, next).await;
-            service.loops.inc_by(returned.partition_point(|offset| *offset < self.next) as u64);
+            // The records from `self.next` on are read again, and counted then.
+            let passed = |offsets: &[u64]| offsets.partition_point(|at| *at < self.next) as u64;
+            service.loops.inc_by(passed(&returned));
+            let matched = records.partition_point(|(at, _)| *at < self.next) as u64;
+            let unmatched = if copied.is_ok() { unmatched } else { 0 };
+            let counts = MatchCounts { matched, unmatched, failed: passed(&failed) };
+            service.log.count_examined(&self.source.row.name, counts);
             copied?;
         }
         if self.needs_checkpoint() && Instant::now() >= self.checkpoint_at {
@@ -148,7 +156,7 @@ impl Copier {
     }
 
     /// Reads the position. If there is none, stores the feed's start.
-    async fn load(&mut self, reading: &ReadContext<'_>) -> Result<(), Error> {
+    async fn load(&mut self, reading: &ReadContext<'_>, expired_to: u64) -> Result<(), Error> {
         let position = self.source.position(reading).await?;
         // Deleting a feed deletes its positions, which must not be taken for a new start.
         self.check_exists()?;
@@ -156,7 +164,9 @@ impl Copier {
             let (row, location) = (&self.source.row, self.source.location);
             let start =
                 self.service.log.subscription_start(row, location, reading.deadline).await?;
-            self.commit(Vec::new(), start).await?;
+            // The records that expired before the feed was created are no loss.
+            let lowest = if self.source.is_older_than_feed() { expired_to } else { 0 };
+            self.commit(Vec::new(), start.max(lowest)).await?;
             return self.check_exists();
         };
         if position.pinned_by.is_some() {

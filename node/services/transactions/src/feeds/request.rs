@@ -76,6 +76,8 @@ pub struct FeedPartition {
     pub end_offset: u64,
     /// The number of records between these offsets, whether they match or not.
     pub lag: u64,
+    /// The number of records that retention has deleted before the feed copied them.
+    pub missed: u64,
     /// The reason why copying is paused; empty if it is not.
     pub error: String,
 }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use kontiki_shards::discards::Reason;
 use kontiki_shards::wire::Positions;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
@@ -53,7 +54,7 @@ impl Feeds {
         let location = self.node.catalog.locate(topic, partition).map_err(|_| not_paused())?;
         let partitions = vec![location.partition.0];
         let request = Positions { subscription: subscription.0, partitions };
-        let reasons = self.pause_reasons(location.shard, request, deadline).await?;
+        let (reasons, _) = self.pause_reasons(location.shard, request, deadline).await?;
         let expected = hint(name, topic, partition, offset);
         if !reasons.iter().any(|reason| reason.ends_with(&expected)) {
             return Err(not_paused());
@@ -64,7 +65,10 @@ impl Feeds {
         let longest = Duration::from_millis(self.node.options.transactions.timeout_ms_max);
         let unit = Unit { writes, key: None, timeout: Some(UNIT_TIMEOUT.min(longest)) };
         match self.transactions.commit_unit(unit).await {
-            Ok(_) => Ok(()),
+            Ok(_) => {
+                self.node.discards.count(Reason::FeedSkipped, 1);
+                Ok(())
+            }
             Err(error) if error.code == Code::POSITION_CHANGED => Err(not_paused()),
             Err(error) => Err(error),
         }

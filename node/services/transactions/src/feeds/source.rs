@@ -1,5 +1,6 @@
 //! Reads one partition for one feed, on the partition's leader.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +19,6 @@ use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Feed, Subscription};
 use kontiki_state::partition::{PartitionState, Position, PositionKey, read};
 use kontiki_state::{Rejection, shard};
-use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 
 use crate::feeds::message::Converter;
@@ -39,6 +39,10 @@ pub(crate) struct Selection {
     pub(crate) next: u64,
     /// The offsets of the records that were omitted because they had returned to their topic.
     pub(crate) returned: Vec<u64>,
+    /// The offsets of the records on which the filter failed.
+    pub(crate) failed: Vec<u64>,
+    /// Number of records that the filter rejected.
+    pub(crate) unmatched: u64,
 }
 
 /// A partition as the source of a feed.
@@ -80,8 +84,11 @@ impl Source {
     /// Returns the lowest offset that the feed may copy. The stored position is lower if this
     /// offset was beyond the end when the feed was created.
     pub(crate) fn first_offset(&self) -> u64 {
-        let existed = self.location.partition < self.row.next_partition;
-        self.feed().start_offset.filter(|_| existed).unwrap_or(0)
+        self.feed().start_offset.filter(|_| self.is_older_than_feed()).unwrap_or(0)
+    }
+
+    pub(crate) fn is_older_than_feed(&self) -> bool {
+        self.location.partition < self.row.next_partition
     }
 
     /// Returns the partition's replica, if this node leads it.
@@ -146,9 +153,12 @@ impl Source {
         }
     }
 
-    /// Returns the partition's last stable offset; `None` if it is not created yet, or deleted.
-    /// Fails while it is moving.
-    pub(crate) async fn end(&self, reading: &ReadContext<'_>) -> Result<Option<u64>, Error> {
+    /// Returns the offsets from the end of the expired records to the last stable offset; `None` if
+    /// the partition is not created yet, or deleted. Fails while it is moving.
+    pub(crate) async fn range(
+        &self,
+        reading: &ReadContext<'_>,
+    ) -> Result<Option<Range<u64>>, Error> {
         let partition = self.location.partition;
         let found = reading.read_rows(|view, space| read::partition(view, space, partition));
         let state = reading.check_corruption(found).await?;
@@ -156,11 +166,11 @@ impl Source {
             return Err(Error::moved());
         }
         let state = state.filter(PartitionState::is_live);
-        Ok(state.as_ref().map(PartitionState::last_stable_offset).map(|Offset(end)| end))
+        Ok(state.map(|state| state.expired_to..state.last_stable_offset().0))
     }
 
-    /// Reads about `max_bytes` of committed records at `offset`, which must be below the
-    /// [`end`](Self::end), and returns those that match.
+    /// Reads about `max_bytes` of committed records at `offset`, which must be below the end of the
+    /// [`range`](Self::range), and returns those that match.
     pub(crate) async fn select(
         &mut self,
         service: &Feeds,
@@ -174,6 +184,9 @@ impl Source {
         let partitions = vec![SelectPart { partition: self.location.partition.0, offset }];
         let select = Select { partitions, filter: self.row.filter.clone(), max_bytes, wait_ms: 0 };
         let ReadOutput { response, payloads } = service.log.serve_select(reading, &select).await?;
+        if self.follow_filters(reading.node) {
+            return Ok(Selection { next: offset, ..Selection::default() });
+        }
         let mut selection = match call::Select::parse(response)?.pop() {
             Some(SelectedPart::Done(selected)) if selected.next_offset > offset => {
                 self.decode(selected, payloads)
@@ -188,6 +201,19 @@ impl Source {
             self.omit_hidden(service, &mut selection.records).await?;
         }
         Ok(selection)
+    }
+
+    /// Takes over the feed's current filters, and returns whether they have changed. Called after a
+    /// read, so that no record that was written after a change meets the earlier filters.
+    fn follow_filters(&mut self, node: &Node) -> bool {
+        let differs = |row: &&Subscription| {
+            row.filter != self.row.filter
+                || row.feed.as_ref().is_some_and(|feed| feed.events != self.feed().events)
+        };
+        let changed = node.catalog.read(|it| it.subscription(self.row.id).filter(differs).cloned());
+        let Some(row) = changed else { return false };
+        (self.row, self.events) = (Arc::new(row), None);
+        true
     }
 
     /// Omits the hidden events that are older than the feed, and that the cleanup has not removed
@@ -215,7 +241,8 @@ impl Source {
     }
 
     fn decode(&self, selected: SelectedRecords, payloads: Vec<Bytes>) -> Result<Selection, Error> {
-        let mut selection = Selection { next: selected.next_offset, ..Selection::default() };
+        let SelectedRecords { next_offset: next, failed_offsets: failed, unmatched, .. } = selected;
+        let mut selection = Selection { next, failed, unmatched, ..Selection::default() };
         let mut decompressed = 0;
         for (payload, offsets) in payloads.into_iter().zip(selected.batches) {
             let mut offsets = offsets.into_iter();

@@ -19,7 +19,8 @@ pub(super) fn raise(
         node.spec.require_level(level)?;
     }
     if level > current {
-        catalog.put_cluster(Cluster { feature_level: level, ..cluster }, batch);
+        let adopts_from = cluster.adopts_from_at(level, catalog.next_topic().0);
+        catalog.put_cluster(Cluster { feature_level: level, adopts_from, ..cluster }, batch);
     }
     Ok(Reply::Done)
 }

@@ -58,6 +58,7 @@ pub(super) fn apply(
         outages: None,
         fence: None,
         switch: None,
+        adopts_from: None,
         grace: None,
         autopilot: (init.feature_level >= FeatureLevel::AUTOPILOT)
             .then_some(AutopilotMode::Balance),

@@ -7,7 +7,7 @@ use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::TopicId;
 
 use super::{delete_topic, exchange};
-use crate::catalog::parameter::{PARAMETER_BYTES_MAX, PARAMETERS_MAX};
+use crate::catalog::parameter::{OWNED_MAX, PARAMETER_BYTES_MAX, PARAMETERS_MAX};
 use crate::catalog::{
     Catalog, Component, FeatureLevel, Parameter, ParameterKey, Reply, Topic, check_text, host,
 };
@@ -35,14 +35,28 @@ pub(super) fn set(
         return Err(AccessRejection::Unknown { resource, name: key.host.clone() }.into());
     }
     let existing = catalog.parameters.get(key);
-    if existing.is_none() && catalog.parameters.0.len() >= PARAMETERS_MAX as usize {
-        let resource = "virtual hosts, permissions, policies and streams".to_owned();
-        return Err(AccessRejection::Limit { resource, max: PARAMETERS_MAX }.into());
+    if existing.is_none() {
+        check_room(catalog, key.component)?;
     }
     if existing.is_none_or(|existing| existing.value != *value) {
         catalog.put_parameter(parameter.clone(), batch);
     }
     Ok(Reply::Done)
+}
+
+/// Owners have a limit of their own, so that they cannot use up the room for policies.
+fn check_room(catalog: &Catalog, component: Component) -> Result<(), Rejection> {
+    let all = &catalog.parameters.0;
+    let others = || all.range(..ParameterKey::new(Component::Owner, "", "")).count();
+    let (resource, max) = match component == Component::Owner {
+        true => ("objects with an owner", OWNED_MAX),
+        false => ("virtual hosts, permissions, policies and streams", PARAMETERS_MAX),
+    };
+    let count = || if component == Component::Owner { all.len() - others() } else { others() };
+    if all.len() >= max as usize && count() >= max as usize {
+        return Err(AccessRejection::Limit { resource: resource.to_owned(), max }.into());
+    }
+    Ok(())
 }
 
 pub(super) fn clear(

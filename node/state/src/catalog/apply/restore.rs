@@ -12,7 +12,9 @@ use crate::catalog::configs::ConfigResource;
 use crate::catalog::restoring::{BackupCatalog, RestoreState, VERSION};
 use crate::catalog::schemas::Row;
 use crate::catalog::state::Counters;
-use crate::catalog::{BindingId, Catalog, Cluster, Command, FeatureLevel, Topic};
+use crate::catalog::{
+    BindingId, Catalog, Cluster, Command, Component, FeatureLevel, Parameter, Topic,
+};
 use crate::codec;
 use crate::era::{Era, Lineage};
 use crate::grace::Grace;
@@ -43,12 +45,17 @@ pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejectio
             | Command::CreateSubscription(_)
             | Command::DeleteSubscription { .. }
             | Command::SetFeedLabel { .. }
+            | Command::SetFeedFilter(_)
             | Command::Schemas(_)
     );
     // A standby grows with its primary.
     let is_needed = matches!(command, Command::AddShards { total, .. }
         if catalog.standby().is_some_and(|(_, standby)| standby.shard_count == *total));
-    if creates && !is_needed && catalog.is_restoring() {
+    // A file can own a standby's own roles and rules.
+    let is_owner = matches!(command,
+        Command::SetParameter(Parameter { key, .. }) | Command::ClearParameter(key)
+            if key.component == Component::Owner && catalog.standby().is_some());
+    if creates && !is_needed && !is_owner && catalog.is_restoring() {
         return Err(Rejection::Restoring(ShardId::CATALOG));
     }
     Ok(())
@@ -163,7 +170,9 @@ fn finish(
         catalog.put_schema_row(row, batch);
     }
     let Cluster { limits, hashed_shard_count, .. } = backup;
-    catalog.put_cluster(Cluster { limits, lineage, hashed_shard_count, ..current }, batch);
+    let adopts_from = backup.adopts_from_at(current.feature_level, catalog.next_topic().0);
+    let cluster = Cluster { limits, lineage, hashed_shard_count, adopts_from, ..current };
+    catalog.put_cluster(cluster, batch);
     for mut topic in contents.topics.into_values() {
         topic.cancel_moves("the cluster was restored from a backup");
         topic.overrides.grace = new_era.and_then(|it| it.grace_until_ms).map(Grace::until);

@@ -1,15 +1,15 @@
-//! Creates and deletes durable subscriptions, and labels feeds.
+//! Creates and deletes durable subscriptions, and changes feeds.
 
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::SubscriptionId;
 
 use crate::catalog::command::CreateSubscription;
 use crate::catalog::{
-    Catalog, FEED_LABEL_BYTES_MAX, FeatureLevel, Feed, PATTERN_BYTES_MAX, Reply, SUBSCRIPTIONS_MAX,
-    Subscription, validate_name, validate_queue_name,
+    Catalog, FEED_LABEL_BYTES_MAX, FeatureLevel, Feed, FeedFilter, PATTERN_BYTES_MAX, Reply,
+    SUBSCRIPTIONS_MAX, Subscription, validate_name, validate_queue_name,
 };
 use crate::codec;
-use crate::filter::FILTER_BYTES_MAX;
+use crate::filter::{FILTER_BYTES_MAX, FilterText};
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
@@ -34,11 +34,7 @@ pub(super) fn create(
         let expected = format!("at most {PATTERN_BYTES_MAX} bytes");
         return Err(Rejection::invalid("pattern", &create.pattern, &expected));
     }
-    let bytes = create.filter.as_ref().map_or(0, |filter| filter.text.len());
-    if bytes > FILTER_BYTES_MAX {
-        let expected = format!("at most {FILTER_BYTES_MAX} bytes");
-        return Err(Rejection::invalid("filter length", bytes, &expected));
-    }
+    check_filter(create.filter.as_ref())?;
     if let Some(feed) = &create.feed {
         check_feed(catalog, feed)?;
     }
@@ -81,17 +77,47 @@ pub(super) fn set_label(
     label: &str,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
+    alter_feed(catalog, name, batch, |_, feed| label.clone_into(&mut feed.label))
+}
+
+pub(super) fn set_filter(
+    catalog: &mut Catalog,
+    change: &FeedFilter,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    check_filter(change.filter.as_ref())?;
+    alter_feed(catalog, &change.name, batch, |filter, feed| {
+        (*filter, feed.events) = (change.filter.clone(), change.events.clone());
+    })
+}
+
+/// Changes a feed. It keeps its id, under which its positions are stored.
+fn alter_feed(
+    catalog: &mut Catalog,
+    name: &str,
+    batch: &mut WriteBatch,
+    change: impl FnOnce(&mut Option<FilterText>, &mut Feed),
+) -> Result<Reply, Rejection> {
     let mut row = find(catalog, name)?.clone();
     let Some(feed) = &mut row.feed else {
         return Err(Rejection::invalid("subscription", name, "the name of a feed"));
     };
-    check_label(label)?;
-    if feed.label != label {
-        label.clone_into(&mut feed.label);
+    change(&mut row.filter, feed);
+    check_feed(catalog, feed)?;
+    if catalog.subscription(row.id) != Some(&row) {
         catalog.remove_subscription(row.id, batch);
         catalog.put_subscription(row, batch);
     }
     Ok(Reply::Done)
+}
+
+fn check_filter(filter: Option<&FilterText>) -> Result<(), Rejection> {
+    let bytes = filter.map_or(0, |filter| filter.text.len());
+    if bytes > FILTER_BYTES_MAX {
+        let expected = format!("at most {FILTER_BYTES_MAX} bytes");
+        return Err(Rejection::invalid("filter length", bytes, &expected));
+    }
+    Ok(())
 }
 
 fn find<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Subscription, Rejection> {

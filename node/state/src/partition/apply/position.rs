@@ -1,5 +1,6 @@
 //! Commits and deletes the positions of durable subscriptions.
 
+use kontiki_storage::id::Offset;
 use kontiki_storage::{Family, key};
 
 use super::{ApplyError, Context};
@@ -23,7 +24,6 @@ pub(super) fn commit(
         let Some(state) = known.filter(|state| state.is_live() && !state.kind.is_queue()) else {
             continue;
         };
-        let offset = commit.offset.min(state.log_end_offset);
         let row_key = key::position(space, commit.partition, commit.subscription);
         let previous = overlay::get(view, batch, &row_key)?;
         let previous = previous.map(|row| Position::decode(space.shard, &row)).transpose()?;
@@ -35,13 +35,18 @@ pub(super) fn commit(
         // consumer's later commits.
         let reset = commit.reset && (commit.generation > generation || generation == 0);
         let generation = if reset { commit.generation } else { generation };
+        let mut offset = commit.offset.min(state.log_end_offset);
+        if reset || previous.is_none() {
+            // Offset 0 stands for the oldest record. Those that have already expired are no loss.
+            offset = offset.max(Offset(state.expired_to));
+        }
         let moves = |previous: Position| match reset {
             true => (previous.offset, previous.generation) != (offset, generation),
             false => previous.offset < offset,
         };
         if previous.is_none_or(moves) {
-            let position =
-                Position { offset, committed_ms: stamp.time_ms, generation, pinned_by: None };
+            let from = previous.unwrap_or(Position { offset, ..Position::default() });
+            let position = Position { generation, ..from.moved_to(offset, state, stamp.time_ms) };
             batch.put(Family::State, row_key, position.encode());
             changed += 1;
         }

@@ -19,6 +19,7 @@ pub(super) fn retain(
     let start = machine.live_log(partition)?.log_start_offset;
     let now_ms = context.stamp.time_ms;
     let spares_transactions = machine.level() >= FeatureLevel::STABLE_RETENTION;
+    let counts_discards = machine.level() >= FeatureLevel::COUNTED_DISCARDS;
     let at = (machine.space, partition);
     let state = machine.row_mut(partition);
     let Context { view, batch, .. } = context;
@@ -32,6 +33,9 @@ pub(super) fn retain(
     if removed.batches > 0 {
         // The log start stays before a compaction gap, so that offsets in the gap remain valid.
         state.log_start_offset = start.max(removed.end);
+        if counts_discards && removed.data_end > start {
+            state.expired_to = removed.data_end.0;
+        }
         machine.put(partition, batch);
     }
     Ok(Reply::Retained(finish(machine, context.effects, partition, start, removed)))

@@ -56,7 +56,7 @@ pub fn stage_position(
         return Err(TransactionRejection::PositionChanged { current, expected }.into());
     }
     let committed_ms = context.stamp.time_ms;
-    let first = Position { offset: Offset(0), committed_ms, generation: 0, pinned_by: None };
+    let first = Position { committed_ms, ..Position::default() };
     let pinned = Position { pinned_by: Some(id), ..stored.unwrap_or(first) };
     context.batch.put(Family::State, row_key, pinned.encode());
     Ok(())
@@ -74,21 +74,20 @@ pub fn finish_position(
     decision: Decision,
 ) -> Result<(), Error> {
     let PositionKey { partition, subscription } = advance.key;
-    if partitions.live_log(partition).is_err() {
-        return Ok(());
-    }
+    let Ok(state) = partitions.live_log(partition) else { return Ok(()) };
     let row_key = key::position(partitions.space, partition, subscription);
     let stored = get(&context, partitions.space, &row_key)?;
     let Some(stored) = stored.filter(|it| it.pinned_by == Some(id)) else { return Ok(()) };
     let position = match (decision, advance.expected) {
-        (Decision::Commit, _) => Position {
-            offset: Offset(advance.offset),
-            committed_ms: context.stamp.time_ms,
+        (Decision::Commit, expected) => {
+            let offset = Offset(advance.offset);
+            // A first position passes no offsets.
+            let from = Position { offset: expected.map_or(offset, Offset), ..stored };
             // The subscription's creator commits start offsets with generation 0. A delayed one
             // must not move the position past records that were not copied.
-            generation: stored.generation.max(1),
-            pinned_by: None,
-        },
+            let generation = stored.generation.max(1);
+            Position { generation, ..from.moved_to(offset, state, context.stamp.time_ms) }
+        }
         (Decision::Abort, Some(_)) => Position { pinned_by: None, ..stored },
         (Decision::Abort, None) => {
             context.batch.delete(Family::State, row_key);

@@ -113,11 +113,19 @@ pub(super) fn finish_transfer(
         return Ok(());
     }
     let totals = &mut update.queue.state.totals;
-    let (total, step) = match dropped {
-        None => (&mut totals.moved, None),
-        Some(DropReason::Unroutable) => (&mut totals.dropped, Some(NewStep::dropped("unroutable"))),
-        Some(DropReason::Purged) => (&mut totals.purged, Some(NewStep::of(StepKind::Purged))),
+    let step = match dropped {
+        None => {
+            totals.moved += 1;
+            None
+        }
+        Some(DropReason::Unroutable) => {
+            totals.count_drop("unroutable", update.ctx.level);
+            Some(NewStep::dropped("unroutable"))
+        }
+        Some(DropReason::Purged) => {
+            totals.purged += 1;
+            Some(NewStep::of(StepKind::Purged))
+        }
     };
-    *total += 1;
     update.settle_moved(&next, step.as_ref())
 }

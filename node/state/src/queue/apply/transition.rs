@@ -73,7 +73,7 @@ impl QueueUpdate<'_> {
     /// Drops a message that was already removed from the queue's indexes.
     pub(super) fn discard(&mut self, next: Detached, reason: &str) -> Result<(), Error> {
         self.settle(&next, &NewStep::dropped(reason))?;
-        self.queue.state.totals.dropped += 1;
+        self.queue.state.totals.count_drop(reason, self.ctx.level);
         self.unblock(next.message.group)
     }
 

@@ -303,6 +303,27 @@ fn retention_stops_at_the_last_stable_offset() {
 }
 
 #[test]
+fn expired_markers_and_records_that_a_client_deleted_are_not_missed() {
+    let counted = FeatureLevel::COUNTED_DISCARDS;
+    for (level, expected) in [(FeatureLevel(counted.0 - 1), 0), (counted, 2)] {
+        let mut shard = create("retention_ms=5000");
+        shard.apply(Command::RaiseLevel { level }, &[]).unwrap();
+        open(&mut shard, 5);
+        produce(&mut shard, "5/0/0");
+        produce(&mut shard, "5/0/1");
+        close(&mut shard, 5, Decision::Commit);
+        shard.stamp.time_ms += 5_001;
+        shard.line("retain 1");
+        assert_eq!((shard.log().log_start_offset.0, shard.log().expired_to), (3, expected));
+        shard.line("append 1");
+        shard.line("append 1");
+        shard.line("delete_records 1 before=5 limit=1");
+        shard.line("retain 1");
+        assert_eq!((shard.log().batches, shard.log().expired_to), (0, expected));
+    }
+}
+
+#[test]
 fn deleting_a_partition_removes_its_transactions_and_ranges() {
     let mut shard = nested_aborts();
     open(&mut shard, 5);

@@ -139,9 +139,7 @@ fn dry_runs_and_descriptions_are_clear(shell: &Shell) {
     // Only a group that has had members is expected to read all partitions of its topics.
     shell.run("$K topic create pair --partitions 2; $K consume notes --group g --until-end");
     shell.run("$K group reset g --topic pair --partition 0 --from earliest");
-    let reset = shell.expect("$K group reset g --from latest --output json", 0, "--topic pair");
-    assert!(!reset.contains("\"partition\": 1"), "{reset}");
-    shell.run("$K group reset g --from latest --topic pair");
+    shell.expect("$K group reset g --from latest --output json", 0, "\"partition\": 1");
     shell.run("$K group describe g --output json >saved");
     let reset = shell.expect("$K group reset g --from-file saved --partition 1", 0, "no effect");
     assert_eq!(reset.matches("pair").count(), 2, "{reset}");

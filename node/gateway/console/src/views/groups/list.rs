@@ -50,7 +50,7 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
 pub(in crate::views) fn row(group: &GroupActivity) -> Row {
     Row {
         name: group.group.clone(),
-        notes: attention::badges(group.symptom()),
+        notes: attention::badges(group.symptoms()),
         state: group.state(),
         members: group.members,
         lag: group.lag,

@@ -77,6 +77,7 @@ impl QueueOperations for FakeQueue {
             | Action::Delete
             | Action::Release { .. }
             | Action::Return
+            | Action::Postpone { .. }
             | Action::Reject => None,
         };
         let outcomes = vec![Ok(SettlementResult { lease_until_ms }); settlements.len()];

@@ -25,6 +25,16 @@ const OBJECTS = {
     link: subscriptionHref,
     list: '/subscriptions?sort=-behind',
   },
+  topic: {
+    noun: 'record',
+    link: (name: string) => href('/topic', { name }),
+    list: '/topics',
+  },
+  exchange: {
+    noun: 'failure',
+    link: (name: string) => href('/exchange', { name }),
+    list: '/exchanges',
+  },
   transaction: {
     noun: '',
     link: (id: string) => href('/transactions', { id, name: id }),

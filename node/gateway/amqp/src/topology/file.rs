@@ -1,0 +1,86 @@
+//! The declarations of the queues in a file of definitions.
+
+use serde::Deserialize as _;
+
+use super::queue::{DECLARATION_LABEL, Declaration};
+use super::settings::SettingsMap;
+use super::{AmqpError, Arguments, QueueType, validation};
+
+const TYPE: &str = "x-queue-type";
+const RESOURCE: &str = "the queue";
+
+/// The settings that a stored declaration gives its queue.
+#[derive(Debug, Default)]
+pub struct DeclaredSettings {
+    /// All that differ from the defaults, including the label and the values of the policy.
+    pub values: SettingsMap,
+    /// The names of those that the declaration itself states.
+    pub stated: Vec<String>,
+}
+
+/// Returns the settings of the declaration `label` in the virtual host `host`. An adopted queue has
+/// settings of its own, and gets only the label.
+#[must_use]
+pub fn declared_settings(label: &str, host: &str) -> DeclaredSettings {
+    let mut settings = DeclaredSettings::default();
+    if let Ok(declared) = serde_json::from_str::<Declaration>(label)
+        && declared.adopted.is_none()
+        && declared.kind != QueueType::Stream
+    {
+        settings.values = declared.settings(host);
+        let declared = Declaration { policy: Arguments::new(), ..declared };
+        let mut stated = declared.settings(host);
+        let plain = Declaration { arguments: Arguments::new(), auto_delete: false, ..declared };
+        let implied = plain.settings(host);
+        stated
+            .retain(|name, value| implied.get(name) != Some(value) && !name.starts_with("label."));
+        settings.stated = stated.into_keys().collect();
+    }
+    settings.values.insert(format!("label.{DECLARATION_LABEL}"), label.to_owned());
+    settings
+}
+
+/// Returns the declaration of a queue whose file states `arguments`, and which has `stored` now. A
+/// file that states none keeps a client's declaration, and removes its own.
+///
+/// # Errors
+/// An argument is unknown or invalid.
+pub fn file_declaration(
+    arguments: Option<&Arguments>,
+    stored: Option<&String>,
+) -> Result<Option<String>, AmqpError> {
+    let current = stored.and_then(|label| serde_json::from_str::<Declaration>(label).ok());
+    let Some(arguments) = arguments else {
+        return Ok(stored.filter(|_| current.is_none_or(|it| !it.is_from_file)).cloned());
+    };
+    let is_complete = current.as_ref().is_some_and(|it| it.adopted.is_none());
+    let current = current.unwrap_or_default();
+    if is_complete && current.arguments == *arguments {
+        return Ok(stored.cloned());
+    }
+    let is_known = |name: &String| name == TYPE || validation::names().any(|it| it == *name);
+    if let Some(name) = arguments.keys().find(|name| !is_known(name)) {
+        let reason = "expected a queue argument of RabbitMQ, such as x-max-length";
+        return Err(validation::invalid(name, RESOURCE, reason));
+    }
+    // A client's queue may have the default type of its virtual host.
+    let implied =
+        if current.arguments.contains_key(TYPE) { QueueType::Classic } else { current.kind };
+    let kind = arguments.get(TYPE).map_or(Some(implied), |it| QueueType::deserialize(it).ok());
+    let kind = kind.filter(|kind| *kind != QueueType::Stream);
+    let kind =
+        kind.ok_or_else(|| validation::invalid(TYPE, RESOURCE, "expected classic or quorum"))?;
+    validation::check(arguments, kind, RESOURCE)?;
+    let declaration = Declaration {
+        kind,
+        durable: current.durable || !is_complete,
+        arguments: arguments.clone(),
+        default_priorities: kind == QueueType::Quorum && !arguments.contains_key("x-max-priority"),
+        limits_ready: true,
+        has_strict_cycles: current.has_strict_cycles || !is_complete,
+        is_from_file: true,
+        adopted: None,
+        ..current
+    };
+    Ok(Some(declaration.json()))
+}
