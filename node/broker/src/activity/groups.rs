@@ -16,7 +16,7 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use super::Throughput;
-use super::missed::Missed;
+use super::missed::Gap;
 use super::progress::{self, Delay, GroupProgress, Observation};
 use super::sample::Sample;
 use crate::services::Services;
@@ -139,15 +139,13 @@ pub(super) fn from_sample(
 ) -> Vec<GroupActivity> {
     let mut progress = services.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
     progress.begin(sample.at);
-    let mut newly_missed = 0;
     let activity = |report: &Group| {
         let topics: Vec<TopicLag> = services.node.catalog.read(|catalog| {
             let lag = |one| {
                 let lag = topic_lag(catalog, sample, flows, (report, one), &mut progress)?;
                 let topic = catalog.topic_named(&lag.topic)?;
                 let missed = observe_missed(sample, topic, (report, one), &mut progress);
-                newly_missed += missed.new;
-                Some(TopicLag { missed: missed.total, ..lag })
+                Some(TopicLag { missed, ..lag })
             };
             report.topics.iter().filter_map(lag).collect()
         });
@@ -161,9 +159,14 @@ pub(super) fn from_sample(
         }
     };
     let groups = sample.groups().map(activity).collect();
-    // Every node follows all groups, but the counters of the nodes must add up.
+    // Every node follows all groups, but the counters of the nodes must add up. During an election,
+    // each keeps the count, in case it becomes the leader.
+    let unreported = &mut progress.missed.unreported;
+    let leader = services.node.router.leader(ShardId::CATALOG);
     if services.node.raft.shard(ShardId::CATALOG).is_some_and(|it| is_ready_leader(&it)) {
-        services.node.discards.count(Reason::GroupMissed, newly_missed);
+        services.node.discards.count(Reason::GroupMissed, std::mem::take(unreported));
+    } else if leader.is_some_and(|node| !sample.unresponsive.contains(&node.0)) {
+        *unreported = 0;
     }
     groups
 }
@@ -174,16 +177,17 @@ fn observe_missed(
     topic: &Topic,
     (group, report): (&Group, &GroupTopic),
     progress: &mut GroupProgress,
-) -> Missed {
+) -> u64 {
     let gap = |(&partition, &offset): (&u32, &u64)| {
         let end = sample.expired_to(topic.partitions.get(partition as usize)?.partition.0);
-        let is_expected =
-            || !report.is_former && report.uncommitted.binary_search(&partition).is_err();
-        (offset < end && is_expected()).then_some((partition, offset..end))
+        let offset = report.uncommitted.binary_search(&partition).is_err().then_some(offset);
+        offset.is_none_or(|it| it < end).then_some(Gap { partition, offset, end })
     };
     let gaps: Vec<_> = report.partitions.iter().zip(&report.offsets).filter_map(gap).collect();
     let key = (group.group.clone(), topic.topic.0);
-    progress.missed.observe(key, sample.at, group.members > 0, &gaps)
+    // The subscriptions of joining members may not be known yet.
+    let is_former = (group.members > 0 && !group.is_rebalancing).then_some(report.is_former);
+    progress.missed.observe(key, sample.at, is_former, &gaps)
 }
 
 /// Returns `None` if the topic was deleted after the report.

@@ -57,13 +57,28 @@ impl Owner {
 
     /// Returns the records of this owner.
     pub(crate) fn records(&self, catalog: &Catalog) -> Vec<Record> {
-        let (all, value) = (catalog.parameters().of(Component::Owner, None), self.value());
-        let own = all.filter(|row| row.value == value);
+        let all = catalog.parameters().of(Component::Owner, None);
+        let own = all.filter(|row| Claim::of(row).is_some_and(|it| it.owner == self.name));
         own.map(|row| Record { object: row.key.name.clone() }).collect()
     }
+}
 
-    fn value(&self) -> String {
-        json!(self.name).to_string()
+/// The value of a record.
+#[derive(Serialize, Deserialize)]
+struct Claim {
+    owner: String,
+    /// Whether the object existed before a file owned it, so that others may rely on it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    existed: bool,
+}
+
+impl Claim {
+    fn of(row: &Parameter) -> Option<Self> {
+        serde_json::from_str(&row.value).ok()
+    }
+
+    fn find(definition: &Definition, catalog: &Catalog) -> Option<Self> {
+        Self::of(catalog.parameters().get(&key(definition))?)
     }
 }
 
@@ -133,7 +148,7 @@ fn key(definition: &Definition) -> ParameterKey {
 
 /// Returns the name of an object's owner.
 pub(crate) fn owner_of(definition: &Definition, catalog: &Catalog) -> Option<String> {
-    serde_json::from_str(&catalog.parameters().get(&key(definition))?.value).ok()
+    Claim::find(definition, catalog).map(|it| it.owner)
 }
 
 /// Returns the steps that make an object match its definition and belong to `owner`.
@@ -168,7 +183,9 @@ pub(crate) fn edit(
         let old = current.map_or_else(|| "(none)".to_owned(), |name| format!("{name:?}"));
         edit.report.differences.push(format!("owner of the file: {old} -> {:?}", owner.name));
     }
-    let record = Parameter { key: key(definition), value: owner.value() };
+    let existed = Claim::find(definition, catalog).map_or(!edit.report.is_new, |it| it.existed);
+    let value = json!(Claim { owner: owner.name.clone(), existed }).to_string();
+    let record = Parameter { key: key(definition), value };
     edit.step(Command::SetParameter(record.clone()), async move |it| {
         it.set_parameter(record).await
     });
@@ -182,21 +199,21 @@ pub(crate) fn deletion(
     owner: Option<&Owner>,
     catalog: &Catalog,
 ) -> Result<Edit, Refusal> {
-    match (owner_of(definition, catalog), owner) {
+    match (Claim::find(definition, catalog), owner) {
         (None, None) => definition.deletion(catalog),
         // An earlier attempt has deleted it, and an object with its name is somebody else's.
         (None, Some(_)) => Ok(Edit::default()),
-        (Some(name), Some(owner)) if name == owner.name => {
+        (Some(claim), Some(owner)) if claim.owner == owner.name => {
             let (mut edit, key) = (definition.deletion(catalog)?, key(definition));
-            if matches!(definition, Definition::Rule(_)) {
-                // Removing a deny rule from its own file is the consent.
+            if matches!(definition, Definition::Rule(_)) && !claim.existed {
+                // Removing a deny rule from the file that created it is the consent.
                 edit.report.warnings.append(&mut edit.report.data_loss);
             }
             let command = Command::ClearParameter(key.clone());
             edit.step(command, async move |session| session.clear_parameter(key).await);
             Ok(edit)
         }
-        (Some(name), _) => {
+        (Some(Claim { owner: name, .. }), _) => {
             Err(invalid(format!("it belongs to the owner {name:?}: remove it from that file")))
         }
     }

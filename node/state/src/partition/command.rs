@@ -348,6 +348,9 @@ pub struct CommitPosition {
     /// a consumer has reset the position, commits with a lower token are ignored.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub generation: u64,
+    /// Whether the partition is newer than the subscription, which then expects all of its records.
+    #[cbor(n(5), with = "crate::codec::unset", has_nil)]
+    pub is_newer: bool,
 }
 
 /// Identifies a subscription's position in one partition.

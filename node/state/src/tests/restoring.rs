@@ -384,7 +384,14 @@ fn a_generation_of_the_old_cluster_fences_no_consumer() {
     let subscription = SubscriptionId(1);
     let commit = |offset, reset, term: u64| {
         let (partition, offset, generation) = (PARTITION, Offset(offset), term << 32 | 1);
-        let one = partition::CommitPosition { partition, subscription, offset, reset, generation };
+        let one = partition::CommitPosition {
+            partition,
+            subscription,
+            offset,
+            reset,
+            generation,
+            is_newer: false,
+        };
         partition::Command::CommitPositions(vec![one])
     };
     let mut old = shard_with_records();

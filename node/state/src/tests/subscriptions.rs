@@ -167,7 +167,14 @@ fn shard_with_records() -> Shard {
 
 fn commit_at(subscription: SubscriptionId, offset: u64, reset: bool) -> CommitPosition {
     let offset = Offset(offset);
-    CommitPosition { partition: PARTITION, subscription, offset, reset, generation: 0 }
+    CommitPosition {
+        partition: PARTITION,
+        subscription,
+        offset,
+        reset,
+        generation: 0,
+        is_newer: false,
+    }
 }
 
 fn changed(shard: &mut Shard, command: Command) -> u32 {

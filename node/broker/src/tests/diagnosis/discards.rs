@@ -120,6 +120,19 @@ async fn retention_counts_against_each_reader_that_it_overtakes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn retention_counts_in_partitions_without_a_commit() {
+    let node = Box::pin(node()).await;
+    node.create_subscription("audit", "orders").await;
+    node.create("orders", 2, Overrides { retention_bytes: Some(1), ..Overrides::default() }).await;
+    node.session.reset_offsets("g", vec![offset(1, 0)]).await.unwrap();
+    assert_eq!(losses(&node.session).await, [""; 0]);
+    produce(&node, &["x"; 10]).await;
+    produce(&node, &["x"]).await;
+    wait_for_start(&node, 10).await;
+    assert_eq!(losses(&node.session).await, ["group_missed g 10", "subscription_missed audit 10"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_ephemeral_subscription_that_resumes_too_late_has_a_finding() {
     let node = short_node().await;
     produce(&node, &["x"; 10]).await;

@@ -41,7 +41,7 @@ pub fn declared_settings(label: &str, host: &str) -> DeclaredSettings {
 }
 
 /// Returns the declaration of a queue whose file states `arguments`, and which has `stored` now. A
-/// file that states none keeps a client's declaration, and removes its own.
+/// file that states none removes its own declaration, and keeps or restores a client's.
 ///
 /// # Errors
 /// An argument is unknown or invalid.
@@ -50,16 +50,18 @@ pub fn file_declaration(
     stored: Option<&String>,
 ) -> Result<Option<String>, AmqpError> {
     let current = stored.and_then(|label| serde_json::from_str::<Declaration>(label).ok());
-    let Some(arguments) = arguments else {
+    let replaced = current.as_ref().and_then(|it| it.client_arguments.clone());
+    let is_from_file = arguments.is_some();
+    let Some(arguments) = arguments.or(replaced.as_ref()) else {
         return Ok(stored.filter(|_| current.is_none_or(|it| !it.is_from_file)).cloned());
     };
     let is_complete = current.as_ref().is_some_and(|it| it.adopted.is_none());
     let current = current.unwrap_or_default();
-    if is_complete && current.arguments == *arguments {
+    if is_complete && is_from_file && current.arguments == *arguments {
         return Ok(stored.cloned());
     }
     let is_known = |name: &String| name == TYPE || validation::names().any(|it| it == *name);
-    if let Some(name) = arguments.keys().find(|name| !is_known(name)) {
+    if let Some(name) = arguments.keys().find(|name| is_from_file && !is_known(name)) {
         let reason = "expected a queue argument of RabbitMQ, such as x-max-length";
         return Err(validation::invalid(name, RESOURCE, reason));
     }
@@ -71,6 +73,7 @@ pub fn file_declaration(
     let kind =
         kind.ok_or_else(|| validation::invalid(TYPE, RESOURCE, "expected classic or quorum"))?;
     validation::check(arguments, kind, RESOURCE)?;
+    let of_client = (is_complete && !current.is_from_file).then(|| current.arguments.clone());
     let declaration = Declaration {
         kind,
         durable: current.durable || !is_complete,
@@ -78,7 +81,8 @@ pub fn file_declaration(
         default_priorities: kind == QueueType::Quorum && !arguments.contains_key("x-max-priority"),
         limits_ready: true,
         has_strict_cycles: current.has_strict_cycles || !is_complete,
-        is_from_file: true,
+        is_from_file,
+        client_arguments: of_client.or(replaced.clone()).filter(|_| is_from_file),
         adopted: None,
         ..current
     };

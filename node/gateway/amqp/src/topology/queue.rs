@@ -76,6 +76,9 @@ pub(super) struct Declaration {
     /// Whether a file of definitions states the arguments, so that it can also remove them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_from_file: bool,
+    /// The arguments of the client's declaration that the file has replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) client_arguments: Option<Arguments>,
     /// Set if the queue is `foreign` and follows policies; see [`adoption`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) adopted: Option<Arguments>,

@@ -78,6 +78,18 @@ async fn a_file_states_arguments_and_removes_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reverted_file_restores_the_declaration_of_the_client() {
+    let (node, arguments) = (node().await, json!({ "x-max-length": 10 }));
+    declare(&node, arguments.clone()).await.unwrap();
+    let declared = settings(&node);
+    for keys in ["arguments.x-max-length = 20", "arguments.x-max-length = 30", ""] {
+        converge(&node.session(), &file(keys), None).await;
+    }
+    assert_eq!(settings(&node), declared);
+    declare(&node, arguments).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_declared_queue_follows_policies_on_top_of_its_own_settings() {
     let (node, own) = (node().await, file("settings = { length_max = 9, attempts_max = 2 }"));
     let session = node.session();

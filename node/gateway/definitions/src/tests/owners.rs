@@ -63,6 +63,14 @@ async fn pruning_a_deny_rule_without_an_owner_needs_consent() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn deleting_a_deny_rule_that_the_file_has_not_created_needs_consent() {
+    let session = start().await;
+    converge(&session, &texts(DENY), None).await;
+    converge(&session, &owned("shop", DENY), None).await;
+    assert_eq!(converge(&session, &owned("shop", ""), None).await[0].report.data_loss.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_object_of_another_owner_is_taken_over_only_explicitly() {
     let session = start().await;
     converge(&session, &texts(SHOP), None).await;

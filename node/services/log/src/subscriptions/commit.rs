@@ -42,6 +42,7 @@ pub(super) async fn commit(
     deadline: Instant,
 ) -> Result<(), Error> {
     let Committer { subscription, generation, reset } = committer;
+    let first_new = log.node.catalog.read(|it| Some(it.subscription(subscription)?.next_partition));
     let request = |shard, chunk: Vec<(PartitionId, u64)>| async move {
         let commits = chunk.iter().map(|(partition, offset)| CommitPosition {
             partition: *partition,
@@ -49,6 +50,7 @@ pub(super) async fn commit(
             offset: Offset(*offset),
             reset,
             generation,
+            is_newer: first_new.is_some_and(|first| *partition >= first),
         });
         let command = Command::CommitPositions(commits.collect());
         log.node.propose_to_partition(shard, command, deadline).await?;

@@ -7,11 +7,12 @@ use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{Found, OffsetSpec};
 use kontiki_shards::{Error, Kind, Routing};
-use kontiki_state::catalog::{Start, Subscription};
+use kontiki_state::catalog::{Catalog, Start, Subscription};
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 
 use super::commit::{self, ByShard, Committer};
+use super::compile_pattern;
 use crate::Log;
 
 /// Converts `start` to an offset for each partition. A partition that is missing from the result,
@@ -98,6 +99,48 @@ pub(super) async fn durable_positions(
     commit_starts(log, committer, &starts, &uninitialized, deadline).await?;
     positions.extend(starts);
     Ok(positions)
+}
+
+/// Gives durable subscriptions a position in the partitions that are newer than they are, from the
+/// id `first` on. Without one, the lag and the losses of a stopped consumer would not be counted
+/// there. Returns the id at which the next call begins.
+///
+/// # Errors
+/// A shard has no leader before the deadline.
+pub(super) async fn commit_in_new_partitions(
+    log: &Arc<Log>,
+    first: PartitionId,
+) -> Result<PartitionId, Error> {
+    let read = |catalog: &Catalog| {
+        // A feed's copier commits its own first position.
+        let rows = catalog.subscriptions_after("").filter(|row| row.feed.is_none());
+        let rows = rows.map(|row| (row.id, row.pattern.clone(), row.syntax, row.next_partition));
+        let (rows, mut topics) = (Vec::from_iter(rows), Vec::new());
+        for topic in catalog.active_topics().filter(|it| it.queue.is_none() && !rows.is_empty()) {
+            let new = topic.partitions.iter().filter(|it| it.partition >= first);
+            let new = Vec::from_iter(new.map(|it| (it.shard, it.partition)));
+            topics.extend((!new.is_empty()).then(|| (topic.name.clone(), new)));
+        }
+        (rows, topics, catalog.next_partition())
+    };
+    let (rows, topics, mut next) = log.node.catalog.read(read);
+    for (subscription, pattern, syntax, oldest) in rows.into_iter().filter(|_| !topics.is_empty()) {
+        let Ok(pattern) = compile_pattern(&pattern, syntax) else { continue };
+        let matching = topics.iter().filter(|(name, _)| pattern.matches(name));
+        let mut partitions = ByShard::new();
+        for (shard, id) in matching.flat_map(|(_, new)| new).filter(|(_, id)| *id >= oldest) {
+            partitions.entry(*shard).or_default().push((*id, ()));
+        }
+        let deadline = log.node.default_deadline();
+        let known = commit::read_committed(log, subscription, &partitions, deadline).await?;
+        let missing = filter_partitions(&partitions, |id| !known.contains_key(id));
+        let committer = Committer { subscription, generation: 0, reset: false };
+        commit_starts(log, committer, &BTreeMap::new(), &missing, deadline).await?;
+        // A partition that is still being created ignores the commit, so the next call checks.
+        next = missing.values().flatten().map(|(id, ())| *id).fold(next, PartitionId::min);
+        tokio::task::yield_now().await;
+    }
+    Ok(next)
 }
 
 /// Like [`resolve`], for a durable subscription in partitions that existed before it.

@@ -36,7 +36,8 @@ pub(super) fn commit(
         let reset = commit.reset && (commit.generation > generation || generation == 0);
         let generation = if reset { commit.generation } else { generation };
         let mut offset = commit.offset.min(state.log_end_offset);
-        if reset || previous.is_none() {
+        let expects_all = commit.is_newer && !reset;
+        if reset || previous.is_none() && !expects_all {
             // Offset 0 stands for the oldest record. Those that have already expired are no loss.
             offset = offset.max(Offset(state.expired_to));
         }
@@ -45,7 +46,8 @@ pub(super) fn commit(
             false => previous.offset < offset,
         };
         if previous.is_none_or(moves) {
-            let from = previous.unwrap_or(Position { offset, ..Position::default() });
+            let first = if expects_all { Offset(0) } else { offset };
+            let from = previous.unwrap_or(Position { offset: first, ..Position::default() });
             let position = Position { generation, ..from.moved_to(offset, state, stamp.time_ms) };
             batch.put(Family::State, row_key, position.encode());
             changed += 1;

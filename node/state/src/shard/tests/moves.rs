@@ -157,8 +157,14 @@ fn a_frozen_copy_refuses_commands_that_would_succeed_without_effect() {
     let (mut source, mut target) = shards();
     prepare(&mut source, &mut target, 1);
     let (subscription, offset) = (SubscriptionId(1), Offset(1));
-    let position =
-        CommitPosition { partition: P, subscription, offset, reset: false, generation: 0 };
+    let position = CommitPosition {
+        partition: P,
+        subscription,
+        offset,
+        reset: false,
+        generation: 0,
+        is_newer: false,
+    };
     for shard in [&mut source, &mut target] {
         let before = shard.hash();
         for command in [
@@ -221,8 +227,14 @@ fn a_copy_that_is_invalid_or_differs_or_lags_in_time_is_not_prepared() {
     }
     step(&mut target, 1, copy(&mut source, 1)).unwrap();
     let (subscription, offset) = (SubscriptionId(1), Offset(1));
-    let position =
-        CommitPosition { partition: P, subscription, offset, reset: false, generation: 0 };
+    let position = CommitPosition {
+        partition: P,
+        subscription,
+        offset,
+        reset: false,
+        generation: 0,
+        is_newer: false,
+    };
     source.apply(partition::Command::CommitPositions(vec![position]), &[]).unwrap();
     source.stamp.time_ms += 1;
     let prepare = seal(&mut source, 1, 1);

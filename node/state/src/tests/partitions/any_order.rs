@@ -104,7 +104,7 @@ fn command() -> impl Strategy<Value = Command> {
             .prop_map(|all| {
             let commit = |(PositionKey { partition, subscription }, offset, reset, generation)| {
                 let offset = Offset(offset);
-                CommitPosition { partition, subscription, offset, reset, generation }
+                CommitPosition { partition, subscription, offset, reset, generation, is_newer: false }
             };
             Command::CommitPositions(all.into_iter().map(commit).collect())
         }),

@@ -35,8 +35,14 @@ impl Fixture {
     fn commit_position(&mut self, offset: u64) {
         let PositionKey { partition, subscription } = KEY;
         let offset = Offset(offset);
-        let commit =
-            CommitPosition { partition, subscription, offset, reset: false, generation: 0 };
+        let commit = CommitPosition {
+            partition,
+            subscription,
+            offset,
+            reset: false,
+            generation: 0,
+            is_newer: false,
+        };
         self.shard.apply(partition::Command::CommitPositions(vec![commit]), &[]).unwrap();
     }
 }
