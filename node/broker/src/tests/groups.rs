@@ -35,6 +35,13 @@ fn join_request() -> Heartbeat {
     Heartbeat { subscription, owned: Some(Default::default()), ..Heartbeat::default() }
 }
 
+/// Lets a member join the group `billing`, and leave it.
+pub(super) async fn join_and_leave(node: &TestNode) {
+    let member = heartbeat(node, join_request()).await.expect("the group accepts members").member;
+    let leave = Heartbeat { member, epoch: Heartbeat::LEAVE_EPOCH, ..join_request() };
+    heartbeat(node, leave).await.expect("a member may leave");
+}
+
 pub(super) fn offset(partition: u32, offset: u64) -> Offset {
     let (topic, metadata) = ("orders".to_owned(), "noted".to_owned());
     Offset { topic, partition, offset, leader_epoch: None, metadata }

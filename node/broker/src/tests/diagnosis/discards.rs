@@ -8,7 +8,7 @@ use kontiki_state::settings::Overrides;
 use tokio::time::sleep;
 
 use super::super::exchanges::{bound, exchange, publication};
-use super::super::groups::offset;
+use super::super::groups::{join_and_leave, offset};
 use super::super::node::{TestNode, record};
 use super::super::routes::ann;
 use super::node;
@@ -124,12 +124,16 @@ async fn retention_counts_in_partitions_without_a_commit() {
     let node = Box::pin(node()).await;
     node.create_subscription("audit", "orders").await;
     node.create("orders", 2, Overrides { retention_bytes: Some(1), ..Overrides::default() }).await;
-    node.session.reset_offsets("g", vec![offset(1, 0)]).await.unwrap();
+    join_and_leave(&node).await;
+    node.session.reset_offsets("billing", vec![offset(1, 0)]).await.unwrap();
     assert_eq!(losses(&node.session).await, [""; 0]);
     produce(&node, &["x"; 10]).await;
     produce(&node, &["x"]).await;
     wait_for_start(&node, 10).await;
-    assert_eq!(losses(&node.session).await, ["group_missed g 10", "subscription_missed audit 10"]);
+    assert_eq!(
+        losses(&node.session).await,
+        ["group_missed billing 10", "subscription_missed audit 10"]
+    );
 }
 
 #[tokio::test(start_paused = true)]
