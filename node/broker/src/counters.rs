@@ -91,6 +91,8 @@ verbs! {
     JoinGroup "join_group" [Read Group] [],
     CommitOffsets "commit_offsets" [Read Group] [],
     FetchOffsets "fetch_offsets" [Describe Group] [],
+    ShareFetch "share_fetch" [Read Group] [],
+    ShareAcknowledge "share_acknowledge" [Read Group] [],
     ResetOffsets "reset_offsets" [Alter Group] ["group"],
     DescribeGroup "describe_group" [Describe Group] [],
     ListGroups "list_groups" [] [],

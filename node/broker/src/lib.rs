@@ -62,8 +62,8 @@ pub use kontiki_shards::{
 };
 pub use kontiki_state::accounting;
 pub use kontiki_state::catalog::{
-    Component, FeatureLevel, Parameter, ParameterKey, ReplicaOrder, ReplicaOrders, configs, host,
-    validate_name,
+    Component, FeatureLevel, Parameter, ParameterKey, ReplicaOrder, ReplicaOrders, SharePartition,
+    configs, host, validate_name,
 };
 pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;
@@ -74,4 +74,6 @@ pub use kontiki_transactions::feeds;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};
 pub use self::peer::PeerService;
-pub use self::session::{Destination, HIDDEN, Listener, Operation, Protocol, Publisher, Session};
+pub use self::session::{
+    Destination, HIDDEN, Listener, Operation, Protocol, Publisher, Session, require_share,
+};

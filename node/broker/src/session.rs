@@ -12,6 +12,7 @@
 //! | `inspection` | scans and summaries of queues, and deleting messages by id |
 //! | `replies` | reply addresses that accept many replies |
 //! | `groups` | consumer groups and their offsets |
+//! | `shares` | Kafka's share groups |
 //! | `exchanges` | exchanges, bindings and publishing |
 //! | `topology` | the graph of exchanges, and the path that a message would take |
 //! | `transactions` | units of work and Kafka transactions |
@@ -67,6 +68,7 @@ mod replies;
 mod revocation;
 mod routes;
 mod schemas;
+mod shares;
 mod spans;
 mod suspended;
 mod topics;
@@ -94,6 +96,7 @@ pub use self::exchanges::Publisher;
 pub use self::operations::Operation;
 pub use self::redaction::HIDDEN;
 pub use self::routes::Destination;
+pub use self::shares::require_share;
 
 /// The protocol that a client uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

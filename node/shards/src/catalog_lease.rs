@@ -131,7 +131,7 @@ impl Node {
         let (applied_index, sent) = (replica.applied().0, Instant::now());
         let lease = Some(CatalogLease { node: self.id.0, applied_index });
         let request = BarrierRequest { lease, ..BarrierRequest::default() };
-        let index = self.catalog_index(request, sent + LEASE).await?;
+        let index = self.commit_index(ShardId::CATALOG, request, sent + LEASE).await?;
         // Catch up before renewing the lease again. Otherwise a stuck replica would keep its lease
         // and delay every catalog change.
         loop {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_proto::node::{BarrierRequest, StatusRequest};
+use kontiki_raft::Shard;
 use kontiki_state::catalog::{Catalog, FeatureLevel, NodeState, Topic};
 use kontiki_storage::id::{LogIndex, NodeId, ShardId};
 use tokio::time::Instant;
@@ -108,7 +109,7 @@ impl Node {
     ) -> Result<(), Error> {
         let request = BarrierRequest { wait_for_leases, ..BarrierRequest::default() };
         loop {
-            if let Some(index) = self.catalog_index(request, deadline).await
+            if let Some(index) = self.commit_index(ShardId::CATALOG, request, deadline).await
                 && let Some(replica) = self.raft.shard(ShardId::CATALOG)
             {
                 // Fail immediately if this node's disk has stalled: its copy of the catalog cannot
@@ -127,18 +128,27 @@ impl Node {
         }
     }
 
-    /// Asks the catalog's leader to confirm its leadership, and returns its commit index.
-    pub(crate) async fn catalog_index(
+    /// Returns whether a replica applies all that its leader has committed by now, before `deadline`.
+    #[boxed]
+    pub async fn catches_up(&self, replica: &Shard, deadline: Instant) -> bool {
+        let index = self.commit_index(replica.id(), BarrierRequest::default(), deadline).await;
+        let Some(index) = index else { return false };
+        tokio::time::timeout_at(deadline, replica.wait_applied(LogIndex(index))).await.is_ok()
+    }
+
+    /// Asks a shard's leader to confirm its leadership, and returns its commit index.
+    pub(crate) async fn commit_index(
         &self,
+        shard: ShardId,
         request: BarrierRequest,
         deadline: Instant,
     ) -> Option<u64> {
-        let leader = self.router.leader(ShardId::CATALOG)?;
+        let leader = self.router.leader(shard)?;
         let longest =
             if request.wait_for_leases { BARRIER_TIMEOUT + LEASE } else { BARRIER_TIMEOUT };
         let limit = deadline.min(Instant::now() + longest);
         let timeout_ms = u32::try_from(BARRIER_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
-        let request = BarrierRequest { shard: ShardId::CATALOG.0, timeout_ms, ..request };
+        let request = BarrierRequest { shard: shard.0, timeout_ms, ..request };
         let response = if leader == self.id {
             tokio::time::timeout_at(limit, self.serve_barrier(request)).await.ok()?
         } else {
@@ -153,7 +163,7 @@ impl Node {
                 biased;
                 rpc = tokio::time::timeout_at(limit, client.barrier(request)) => rpc,
                 // Stop waiting for the old leader as soon as a new one is elected.
-                _ = self.router.successor(ShardId::CATALOG, leader) => return None,
+                _ = self.router.successor(shard, leader) => return None,
             };
             rpc.ok()?.ok()?.into_inner()
         };

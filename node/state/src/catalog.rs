@@ -65,8 +65,8 @@ pub use self::reply::{LostReplica, Reply};
 pub use self::routes::{Routes, RoutingChange};
 pub use self::state::{Catalog, PartitionRef};
 pub use self::subscription::{
-    FEED_LABEL_BYTES_MAX, Feed, FeedFilter, FeedOwner, PATTERN_BYTES_MAX, SUBSCRIPTIONS_MAX, Start,
-    Subscription,
+    FEED_LABEL_BYTES_MAX, Feed, FeedFilter, FeedOwner, PATTERN_BYTES_MAX, SUBSCRIPTIONS_MAX,
+    SharePartition, Start, Subscription,
 };
 pub use self::topic::{PartitionPlacement, RequestId, Topic, TopicState, collision_key};
 pub use crate::level::{FeatureLevel, FeatureRange};

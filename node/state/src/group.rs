@@ -48,6 +48,9 @@ pub enum GroupKind {
     /// Kafka's newer group protocol (KIP-848), in which the broker assigns the partitions.
     #[n(2)]
     Consumer,
+    /// A share group (KIP-932), whose members lease records from the same partitions.
+    #[n(3)]
+    Share,
 }
 
 /// The summary of a group, as shown in listings.

@@ -220,6 +220,8 @@ impl FeatureLevel {
     pub const COUNTED_DISCARDS: Self = Self(10);
     /// Files of definitions own objects, a feed's filter can change, and AMQP adopts queues.
     pub const OWNED_DEFINITIONS: Self = Self(10);
+    /// The feature level from which Kafka's share groups exist.
+    pub const SHARE_GROUPS: Self = Self(10);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(10);
 }

@@ -15,6 +15,7 @@ use kontiki_state::{group, partition, queue, transaction};
 use kontiki_storage::id::{PartitionId, ShardId};
 
 use super::{Limit, ListenerUsage, Survey};
+use crate::SharePartition;
 use crate::feeds::PERSISTENT_PREFIX;
 
 /// Number of partitions that are handled before other tasks can run.
@@ -154,12 +155,14 @@ fn observe_partitions(
 }
 
 /// Whether a topic or queue has a limit at which it refuses writes. A queue that drops its oldest
-/// messages stops no producer. Nor does that of a persistent subscription, whose feed only pauses.
+/// messages stops no producer. Nor does that of a persistent subscription or a share group, whose
+/// feed only pauses.
 fn can_refuse(topic: &Topic) -> bool {
     topic.is_active()
         && topic.queue.as_deref().is_none_or(|queue| {
             !queue.overflow.evicts()
                 && (queue.length_max > 0 || queue.bytes_max > 0)
                 && !topic.name.starts_with(PERSISTENT_PREFIX)
+                && !topic.name.starts_with(SharePartition::PREFIX)
         })
 }

@@ -38,6 +38,12 @@ impl Session {
         self.services.node.raft.reachable(NodeId(node))
     }
 
+    /// Returns this node's rack, if it has one. Like metadata, this needs no permission.
+    #[must_use]
+    pub fn rack(&self) -> Option<String> {
+        self.services.node.catalog.read(|catalog| catalog.node(self.node())?.spec.rack.clone())
+    }
+
     /// Returns the time since this node last lost its connection to `node`, if it ever has.
     #[must_use]
     pub fn since_connection_lost(&self, node: u32) -> Option<Duration> {

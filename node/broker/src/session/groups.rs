@@ -17,6 +17,12 @@ use kontiki_storage::id::NodeId;
 use crate::counters::Verb;
 use crate::session::Session;
 
+/// Describes new offsets for the audit log.
+pub(super) fn describe_offsets(offsets: &[Offset]) -> String {
+    let each = offsets.iter().map(|it| format!("{:?}/{}={}", it.topic, it.partition, it.offset));
+    each.collect::<Vec<_>>().join(" ")
+}
+
 impl Session {
     /// Returns the node that coordinates a group, if known.
     ///
@@ -213,12 +219,11 @@ impl Session {
         group: &str,
         offsets: Vec<Offset>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        let detail = || {
-            let each =
-                offsets.iter().map(|it| format!("{:?}/{}={}", it.topic, it.partition, it.offset));
-            each.collect::<Vec<_>>().join(" ")
-        };
-        let call = self.caller.start_with(Verb::ResetOffsets, group, detail)?;
+        if self.services.feeds.has_shares(group) {
+            return self.reset_share_offsets(group, offsets).await;
+        }
+        let call =
+            self.caller.start_with(Verb::ResetOffsets, group, || describe_offsets(&offsets))?;
         let call = call.ensure(self.check_offset_topics(offsets.iter().map(|it| &it.topic)))?;
         let result = self.services.groups.reset(group, offsets).await;
         call.finish_all(result)
@@ -293,6 +298,9 @@ impl Session {
         group: &str,
         after: Option<(String, u32)>,
     ) -> Result<(Vec<Lag>, bool), Error> {
+        if self.services.feeds.has_shares(group) {
+            return self.share_lag(group, after).await;
+        }
         let call = self.caller.start(Verb::FetchOffsets, group)?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
         let result = self.services.groups.lag(group, after, &visible).await;
@@ -356,6 +364,7 @@ impl Session {
     #[boxed]
     pub async fn delete_group(&self, group: &str, routing: Routing) -> Result<(), Error> {
         let call = self.caller.start(Verb::DeleteGroup, group)?;
+        let call = call.ensure(self.delete_shares(group, routing).await)?;
         let result = self.services.groups.delete(group, routing).await;
         call.finish(result)
     }

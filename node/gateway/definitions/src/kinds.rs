@@ -15,7 +15,7 @@ pub(crate) mod subject;
 pub(crate) mod subscription;
 pub(crate) mod topic;
 
-use kontiki_state::catalog::{Catalog, FeatureLevel, Labels, Topic, host};
+use kontiki_state::catalog::{Catalog, FeatureLevel, Labels, SharePartition, Topic, host};
 use serde_json::Value;
 
 use crate::edit::{Refusal, invalid};
@@ -58,7 +58,9 @@ fn is_unmanaged(topic: &Topic) -> bool {
     let name = host::local(&topic.name);
     queue.exclusive
         || queue.auto_delete
-        || ["amq.gen-", "kontiki.gen-"].iter().any(|prefix| name.starts_with(prefix))
+        || ["amq.gen-", "kontiki.gen-", SharePartition::PREFIX]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
         || !declared(&queue.labels, "owner").is_null()
 }
 

@@ -9,7 +9,7 @@ mod consumer_heartbeat;
 mod delete;
 mod delete_offsets;
 mod describe;
-mod error;
+pub(crate) mod error;
 mod fetch_offsets;
 mod find_coordinator;
 mod heartbeat;
@@ -76,7 +76,7 @@ pub(crate) fn optional_string(text: &Option<StrBytes>) -> Option<String> {
 }
 
 /// Returns a member's instance ID, client ID and host, for group descriptions.
-fn member_info(
+pub(crate) fn member_info(
     call: &RequestContext,
     instance: &Option<StrBytes>,
 ) -> kontiki_broker::groups::coordinator::MemberInfo {

@@ -8,6 +8,7 @@
 //! | `login` | authentication and API version negotiation |
 //! | `data` | records: metadata, produce, fetch, offsets |
 //! | `groups` | consumer groups |
+//! | `share` | share groups |
 //! | `transactions` | transactions |
 //! | `admin` | topic, config, cluster and security administration |
 //!
@@ -43,6 +44,7 @@ mod login;
 mod operations;
 pub mod options;
 mod retired;
+mod share;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -56,12 +58,13 @@ use futures_util::future::BoxFuture;
 use kontiki_broker::{Broker, Listener, Protocol, Session};
 use kontiki_gateway::accept::Acceptor;
 use kontiki_gateway::connection::Connection;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 pub use self::admin::{check_stored_config, mirror_spec};
 pub use self::connection::{Socket, serve_connection};
 use self::failed_batches::FailedBatches;
 pub use self::options::Options;
+use self::share::session::ShareSessions;
 use self::topic_id::ClusterId;
 use self::transactions::connections::ProducerConnections;
 
@@ -75,6 +78,9 @@ pub struct Gateway {
     next_connection: AtomicU64,
     producers: Arc<ProducerConnections>,
     failed_batches: Arc<FailedBatches>,
+    shares: Arc<ShareSessions>,
+    /// Has a permit for each partition that fetch sessions may still cache.
+    fetch_session_room: Arc<Semaphore>,
 }
 
 impl Gateway {
@@ -93,6 +99,8 @@ impl Gateway {
             next_connection,
             producers,
             failed_batches,
+            shares: Arc::default(),
+            fetch_session_room: Arc::new(Semaphore::new(data::fetch::session::PARTITIONS_MAX)),
         })
     }
 

@@ -29,6 +29,9 @@ pub struct Options {
     /// Partition count of auto-created topics, and of topics created without a count. 1 ..= 1,000;
     /// default 1.
     pub partitions: u32,
+    /// Whether a consumer whose `client.rack` is the `node.rack` of a replica fetches from that
+    /// replica instead of the leader, as with Kafka's `RackAwareReplicaSelector`. Default false.
+    pub fetch_from_followers: bool,
 }
 
 impl Default for Options {
@@ -41,6 +44,7 @@ impl Default for Options {
             idle_ms: 600_000,
             create_topics: true,
             partitions: 1,
+            fetch_from_followers: false,
         }
     }
 }

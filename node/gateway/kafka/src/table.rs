@@ -1,11 +1,11 @@
 //! The table of all APIs.
 
 use crate::api::ApiEntry;
-use crate::{admin, data, groups, login, transactions};
+use crate::{admin, data, groups, login, share, transactions};
 
 /// The lists of supported Kafka APIs, one from each module.
-const TABLES: [&[ApiEntry]; 5] =
-    [login::APIS, data::APIS, groups::APIS, transactions::APIS, admin::APIS];
+const TABLES: [&[ApiEntry]; 6] =
+    [login::APIS, data::APIS, groups::APIS, share::APIS, transactions::APIS, admin::APIS];
 
 /// Returns all supported Kafka APIs, sorted by API key.
 pub(crate) fn all() -> Vec<&'static ApiEntry> {

@@ -7,8 +7,8 @@ use kontiki_state::catalog::access::{
     ADMINISTRATOR, Access, AclOperation, Kind, READER, ResourceNames, Right, Rights, Rule,
     RuleSubject, WRITER,
 };
-use kontiki_state::catalog::host;
 use kontiki_state::catalog::kafka::Acl;
+use kontiki_state::catalog::{SharePartition, host};
 
 use crate::claims::{OTHER_USER, UNKNOWN_ROLES};
 use crate::{Permission, Scope, acls};
@@ -71,6 +71,12 @@ fn is_partial_vhost_prefix(prefix: &str) -> bool {
     !prefix.is_empty()
         && prefix.len() < host::NATIVE_PREFIX.len()
         && host::NATIVE_PREFIX.starts_with(prefix)
+}
+
+/// Whether this is a queue or feed of a share group. Any reader of a topic can cause such copies of
+/// its records, so only a rule that names them grants more than `Describe`.
+fn is_share_copy(kind: Kind, name: &str) -> bool {
+    matches!(kind, Kind::Queue | Kind::Subscription) && name.starts_with(SharePartition::PREFIX)
 }
 
 /// The effective rights of one principal.
@@ -208,7 +214,10 @@ impl Grants {
         }
         let (mut allowed, mut denied) = self.names.get(name).map_or((0, 0), of);
         for (prefix, masks) in self.prefixes.iter().filter(|it| name.starts_with(it.0.as_str())) {
-            let rights = of(masks);
+            let mut rights = of(masks);
+            if is_share_copy(kind, name) && !prefix.starts_with(SharePartition::PREFIX) {
+                rights.0 = if rights.0 == 0 { 0 } else { Rights::of(&[Right::Describe]).0 };
+            }
             if !(name.starts_with(host::NATIVE_PREFIX) && is_partial_vhost_prefix(prefix)) {
                 allowed |= rights.0;
             }
@@ -224,7 +233,8 @@ impl Grants {
             return true;
         }
         let (mut allowed, denied) = self.rights(kind, name);
-        if !self.permissions.is_empty() && VHOST_KINDS.contains(&kind) {
+        if !self.permissions.is_empty() && VHOST_KINDS.contains(&kind) && !is_share_copy(kind, name)
+        {
             let (host, name) = host::split(name);
             let name = if name.is_empty() && kind == Kind::Exchange { "amq.default" } else { name };
             allowed |= self.permissions.get(&*host).map_or(0, |it| it.rights(name).0);

@@ -4,13 +4,14 @@ use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::PeerRequest as _;
 use kontiki_shards::{Error, NameFilter, Routing, boxed};
-use kontiki_state::catalog::Cluster;
-use kontiki_state::group::GroupSummary;
+use kontiki_state::catalog::{Cluster, FeatureLevel};
+use kontiki_state::group::{GroupSummary, SHORT_NAME_BYTES_MAX};
 use kontiki_storage::id::ShardId;
 
 use crate::Groups;
 use crate::coordinator::GroupDescription;
-use crate::request::{Delete, Describe, List};
+use crate::error::check_feature_level;
+use crate::request::{Delete, Describe, EnsureShare, List};
 
 /// One page of a list of groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -95,6 +96,34 @@ impl Groups {
     #[boxed]
     pub async fn describe(&self, group: &str, routing: Routing) -> Result<GroupDescription, Error> {
         self.call_leader(group, Describe(), routing).await
+    }
+
+    /// Describes a share group, and first creates it if no group has the name.
+    ///
+    /// # Errors
+    /// The group has another type, or its coordinator is unavailable.
+    #[boxed]
+    pub async fn ensure_share(&self, group: &str) -> Result<GroupDescription, Error> {
+        self.check_share(group)?;
+        self.call_leader(group, EnsureShare(), Routing::Forward).await
+    }
+
+    /// Checks that the cluster can have a share group with this name.
+    ///
+    /// # Errors
+    /// The feature level is too low, or the name too long.
+    pub fn check_share(&self, group: &str) -> Result<(), Error> {
+        check_feature_level(&self.node, "share groups", FeatureLevel::SHARE_GROUPS)?;
+        // Every node keeps the name in memory for each partition of the group.
+        if group.len() > SHORT_NAME_BYTES_MAX {
+            let expected = format!("1 to {SHORT_NAME_BYTES_MAX} bytes");
+            return Err(Error::invalid(
+                "the length of a share group's name",
+                group.len(),
+                &expected,
+            ));
+        }
+        Ok(())
     }
 
     /// Deletes a group with its offsets, if it has no members.

@@ -11,6 +11,8 @@
 //! * `consumer`: the coordinator assigns the partitions ([`assign`]) and moves as few as possible;
 //!   a partition is reassigned only after its previous owner has revoked it
 //!
+//! A share group is a `consumer` group whose members read the same partitions (`consumer/share`).
+//!
 //! A consumer group can also have members that speak the classic protocol, so that applications can
 //! change protocol one member at a time. `migration` converts a group when the first member of the
 //! consumer protocol joins or the last one leaves. [`consumer_protocol`] has the formats of classic

@@ -11,7 +11,7 @@
 //! * [`membership`]: a member whose client is connected to this node; `heartbeat`: its heartbeats
 //! * [`admin`]: list, describe, delete; `assignments`: members' partitions by topic name
 //! * `topics`: topic metadata for coordinators
-//! * `error`: client-facing errors
+//! * `error`: client-facing errors; `group_type`: keeps share groups and others apart
 //! * `lags`: lag metrics; `recent`: the groups without members that those metrics cover
 //! * [`stored`]: reads all groups of a shard for the console's statistics
 //! * `maintenance`: expires unused groups; `metrics`: counters
@@ -24,6 +24,7 @@ mod assignments;
 pub mod coordinator;
 mod copy;
 mod error;
+mod group_type;
 mod heartbeat;
 mod lags;
 mod maintenance;

@@ -12,6 +12,7 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::Groups;
+use crate::coordinator::GroupKind;
 use crate::recent::used_ms;
 
 /// Number of groups to scan before yielding to other tasks.
@@ -68,7 +69,9 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
             let committed = read::all_committed(view.as_ref(), space, &name)?;
             let used_ms = used_ms(&head, &committed);
             let expires_ms = used_ms.saturating_add(groups.node.options.groups.retention_ms);
+            // As in Kafka, a share group never expires.
             let is_expired = head.members == 0
+                && head.kind != GroupKind::Share
                 && expires_ms <= groups.node.time_ms()
                 && !committed.iter().any(|(_, offset)| offset.is_checkpoint)
                 && !committed.iter().any(|(at, _)| is_in_grace(groups, at))

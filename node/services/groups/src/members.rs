@@ -22,6 +22,9 @@ impl Groups {
         request: CoordinatorRequest,
         routing: Routing,
     ) -> Result<CoordinatorResponse, Error> {
+        if matches!(&request, CoordinatorRequest::Heartbeat(heartbeat) if heartbeat.is_share) {
+            self.check_share(group)?;
+        }
         self.call_leader(group, CallCoordinator(request), routing).await
     }
 

@@ -73,6 +73,12 @@ pub struct Lag {
 }
 
 impl Lag {
+    /// Returns a lag whose records the caller has counted.
+    #[must_use]
+    pub fn counted(position: Position, range: (u64, u64), records: u64) -> Self {
+        Self { position, range: Ok(range), oldest_ms: None, records: Some(records) }
+    }
+
     /// Returns the lag in a partition whose leader did not respond.
     #[must_use]
     pub fn unknown(position: Position, error: Error) -> Self {

@@ -71,6 +71,10 @@ pub(crate) enum GroupOperation {
     /// to. The response lists the exceptions. Needs feature level 8.
     #[n(8)]
     DeleteUnsubscribed(#[n(0)] Vec<TopicPartition>),
+    /// Describes a share group, and first creates it if no group has the name. Needs feature level
+    /// 10.
+    #[n(9)]
+    EnsureShare,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -125,6 +129,7 @@ impl GroupOperation {
             | Self::Delete
             | Self::List(_)
             | Self::Validate { .. }
+            | Self::EnsureShare
             | Self::Stable(_) => Duration::ZERO,
         }
     }
@@ -146,6 +151,7 @@ impl GroupOperation {
             | Self::DeleteUnsubscribed(_)
             | Self::List(_)
             | Self::Validate { .. }
+            | Self::EnsureShare
             | Self::Stable(_) => true,
             Self::Coordinator(
                 CoordinatorRequest::Join(_)
@@ -167,6 +173,8 @@ peer_requests! {
         GroupResponse::Coordinator(CoordinatorResponse::Heartbeat(response)) => response;
     pub(crate) Describe() -> GroupDescription =
         GroupOperation::Coordinator(CoordinatorRequest::Describe),
+        GroupResponse::Coordinator(CoordinatorResponse::Described(group)) => group;
+    pub(crate) EnsureShare() -> GroupDescription = GroupOperation::EnsureShare,
         GroupResponse::Coordinator(CoordinatorResponse::Described(group)) => group;
     pub(crate) Commit(by: Committer, offsets: Vec<PartitionCommit>) -> () =
         GroupOperation::Commit { by, offsets }, GroupResponse::Done => ();

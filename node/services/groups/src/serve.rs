@@ -48,6 +48,7 @@ impl Groups {
             | GroupOperation::Validate { .. }
             | GroupOperation::DeleteOffsets(_)
             | GroupOperation::DeleteUnsubscribed(_)
+            | GroupOperation::EnsureShare
             | GroupOperation::Delete) => {
                 if !is_ready_leader(reading.replica) {
                     let (shard, leader) = (reading.replica.id(), None);

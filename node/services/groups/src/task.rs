@@ -13,7 +13,7 @@ use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::options::GroupOptions;
 use kontiki_shards::{Code, Error, Kind, is_ready_leader};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::catalog::configs::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT};
+use kontiki_state::catalog::configs::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT, share};
 use kontiki_state::group::{Command, PartitionCommit, Reply, SaveGroup, TopicPartition, read};
 use kontiki_storage::View;
 use kontiki_storage::id::ShardId;
@@ -21,15 +21,15 @@ use kontiki_storage::key::Space;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::Groups;
 use crate::coordinator::{
-    Committer, Coordinator, CoordinatorRequest, CoordinatorResponse, Environment, GroupRejection,
-    Limits, Partitions, Step, StoredGroup, Token,
+    Committer, Coordinator, CoordinatorRequest, CoordinatorResponse, Environment, GroupKind,
+    GroupRejection, Limits, Partitions, Step, StoredGroup, Token,
 };
 use crate::error::{check_feature_level, rejection_error, unknown_group};
 use crate::offsets::Offset;
 use crate::request::{GroupOperation, GroupResponse};
 use crate::topics::CatalogTopics;
+use crate::{Groups, group_type};
 
 /// Maximum number of queued requests per group.
 const QUEUED_MAX: usize = 1_024;
@@ -252,7 +252,12 @@ impl GroupTask {
         let (coordinator, version) = match found {
             None => (Coordinator::new(limits), 0),
             Some((head, state)) => match Coordinator::load(limits, head.epoch, &state, 0) {
-                Ok(coordinator) => (coordinator, head.version),
+                Ok(mut coordinator) => {
+                    if head.kind == GroupKind::Share {
+                        coordinator.make_share();
+                    }
+                    (coordinator, head.version)
+                }
                 Err(error) => {
                     return Err(reading.fail_replica(&format!("group {name}: {error}")).await);
                 }
@@ -373,9 +378,12 @@ impl GroupTask {
     /// Gives the coordinator the group's configs, or else this node's defaults.
     fn refresh_timeouts(&mut self) {
         let node = &self.groups.node;
-        let [session_ms, heartbeat_ms] = node.catalog.read(|catalog| {
-            [SESSION_TIMEOUT, HEARTBEAT_INTERVAL].map(|it| catalog.group_config_ms(&self.name, it))
-        });
+        let names = match self.coordinator.is_share() {
+            true => [share::SESSION_TIMEOUT, share::HEARTBEAT_INTERVAL],
+            false => [SESSION_TIMEOUT, HEARTBEAT_INTERVAL],
+        };
+        let [session_ms, heartbeat_ms] =
+            node.catalog.read(|catalog| names.map(|it| catalog.group_config_ms(&self.name, it)));
         let interval = u32::try_from(self.groups.active_count()).unwrap_or(u32::MAX);
         let interval = interval.clamp(*HEARTBEAT_MS.start(), *HEARTBEAT_MS.end());
         let session_ms = session_ms.unwrap_or(node.options.groups.session_ms);
@@ -383,6 +391,10 @@ impl GroupTask {
     }
 
     fn handle_batch(&mut self, batch: &mut Vec<QueuedRequest>) -> Step {
+        let is_new = self.version == 0 && self.coordinator.is_empty();
+        if is_new && batch.iter().any(|it| group_type::creates_share(&it.operation)) {
+            self.coordinator.make_share();
+        }
         self.refresh_timeouts();
         let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let node = Arc::clone(&self.groups.node);
@@ -396,6 +408,11 @@ impl GroupTask {
             allows_mixed_groups: node.feature_level() >= FeatureLevel::MIXED_GROUPS,
         };
         for QueuedRequest { operation, response, .. } in batch.drain(..) {
+            let is_share = self.coordinator.is_share();
+            if let Err(error) = group_type::check(&self.name, &operation, is_share, is_new) {
+                let _ = response.send(Err(error));
+                continue;
+            }
             self.last_token += 1;
             let (request, pending) = match operation {
                 GroupOperation::Coordinator(request) => (request, PendingAction::Respond),
@@ -410,6 +427,9 @@ impl GroupTask {
                     let find =
                         CoordinatorRequest::FindSubscribed(partitions.iter().copied().collect());
                     (find, PendingAction::DeleteOffsets(partitions))
+                }
+                GroupOperation::EnsureShare => {
+                    (CoordinatorRequest::Describe, PendingAction::Respond)
                 }
                 GroupOperation::Delete => (CoordinatorRequest::CheckEmpty, PendingAction::Delete),
                 GroupOperation::Validate { by, partitions, is_unit } => {
@@ -429,7 +449,7 @@ impl GroupTask {
                     | CoordinatorRequest::CheckEmpty
                     | CoordinatorRequest::FindSubscribed(_)
             );
-            if requires_group && self.version == 0 && self.coordinator.is_empty() {
+            if requires_group && !is_share && self.version == 0 && self.coordinator.is_empty() {
                 let _ = response.send(Err(unknown_group(&self.name)));
                 continue;
             }

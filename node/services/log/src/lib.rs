@@ -67,6 +67,7 @@ pub struct Log {
     traffic: Arc<Traffic>,
     lags: LagCache,
     counted_pages: PageCache,
+    followers: serve::Followers,
     /// Limits the scans that read at once.
     browsing: Semaphore,
 }
@@ -86,6 +87,7 @@ impl Log {
             traffic: Arc::default(),
             lags: LagCache::default(),
             counted_pages: PageCache::default(),
+            followers: serve::Followers::default(),
             browsing: Semaphore::new(browse::CONCURRENT_MAX),
             node: Arc::clone(node),
             topics: Arc::clone(topics),

@@ -1,5 +1,6 @@
 //! Read requests to shard leaders: the leader's handlers, and the functions that send the requests.
 
+mod follower;
 mod offsets;
 mod records;
 pub(crate) mod select;
@@ -11,6 +12,7 @@ use kontiki_shards::{Error, Node, Routing};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
+pub(crate) use self::follower::Followers;
 use crate::{Log, moves};
 
 /// The batches fetched from one partition, with the partition's offsets.
@@ -30,7 +32,7 @@ impl Log {
         reading: &ReadContext<'_>,
         fetch: &Fetch,
     ) -> Result<ReadOutput, Error> {
-        records::fetch(reading, fetch).await
+        records::fetch(reading, fetch, None).await
     }
 
     /// Handles offset lookups.
@@ -82,7 +84,7 @@ impl Log {
         select::attach(self, reading, attach).await
     }
 
-    /// Fetches from the leader of a shard. Returns one result per partition.
+    /// Fetches from a shard. Returns one result per partition.
     pub(crate) async fn read_records(
         &self,
         shard: ShardId,
@@ -91,8 +93,15 @@ impl Log {
         routing: Routing,
     ) -> Result<Vec<Result<PartitionBatches, Error>>, Error> {
         let requested = fetch.partitions.len();
-        let read = self.node.read(shard, call::Fetch(fetch), deadline, routing);
-        let (parts, payloads) = read.await?;
+        let replica = (routing == Routing::Replica).then(|| self.node.raft.shard(shard)).flatten();
+        let (parts, payloads) = match replica.filter(|it| !it.role().leads) {
+            Some(replica) => Box::pin(follower::fetch(self, &replica, &fetch, deadline)).await?,
+            None => {
+                let routing =
+                    if routing == Routing::Forward { routing } else { Routing::LeaderOnly };
+                self.node.read(shard, call::Fetch(fetch), deadline, routing).await?
+            }
+        };
         let mut payloads = payloads?;
         let count = |part: &wire::FetchedPart| match part {
             wire::FetchedPart::Done(fetched) => fetched.batches as usize,

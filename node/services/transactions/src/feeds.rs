@@ -6,6 +6,7 @@
 //! * `copier`: commits the units of work; `source`: reads a partition; `pacing`: batches and delays
 //! * `message`: converts records to messages; `status`: the reasons why copiers are paused
 //! * `skip`: moves a paused feed past a record that its queue refuses
+//! * [`share`]: Kafka's share groups, which have a feed and a queue for each partition
 //! * `sweep`: removes hidden events from the queues of persistent subscriptions
 
 mod admin;
@@ -14,6 +15,7 @@ mod message;
 mod pacing;
 mod request;
 mod scheduler;
+pub mod share;
 mod skip;
 mod source;
 mod status;
@@ -59,6 +61,8 @@ pub struct Feeds {
     queues: Arc<Queues>,
     transactions: Arc<Transactions>,
     active: Semaphore,
+    /// Limits the partitions of share groups that are created at the same time.
+    creating: Semaphore,
     statuses: Statuses,
     copied: Counter,
     loops: Counter,
@@ -79,6 +83,7 @@ impl Feeds {
             queues: Arc::clone(queues),
             transactions: Arc::clone(transactions),
             active: Semaphore::new(ACTIVE_MAX),
+            creating: Semaphore::new(share::CREATING_MAX),
             statuses: Statuses::default(),
             copied: Counter::default(),
             loops: Counter::default(),
@@ -89,6 +94,7 @@ impl Feeds {
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
         tasks.spawn_with("feeds", self, |it| Box::pin(scheduler::run(it)));
         tasks.spawn_with("feed sweep", self, |it| Box::pin(sweep::run(it)));
+        tasks.spawn_with("share group cleanup", self, |it| Box::pin(share::clean_up(it)));
     }
 
     /// Registers the feed metrics.

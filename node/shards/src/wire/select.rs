@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 use super::PartFailure;
 
 /// A request for the records that match a filter, from partitions of one shard.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Select {
     #[n(0)]
     pub partitions: Vec<SelectPart>,
@@ -20,6 +20,10 @@ pub struct Select {
     /// Long-poll timeout: how long to wait if there are no new records.
     #[n(3)]
     pub wait_ms: u32,
+    /// Whether to include the records of open and aborted transactions. It is not sent, so only the
+    /// leader's own node can ask for them.
+    #[cbor(skip)]
+    pub is_uncommitted: bool,
 }
 
 /// One partition of a [`Select`].

@@ -172,7 +172,7 @@ fn selections() -> (Vec<Request>, Vec<Response>) {
     use kontiki_state::filter::{FilterText, Language};
     let filter = FilterText { language: Language::PolicyOnBody, text: "{}".to_owned() };
     let partitions = vec![SelectPart { partition: 1, offset: 300 }];
-    let all = Select { partitions, filter: None, max_bytes: 4, wait_ms: 5 };
+    let all = Select { partitions, filter: None, max_bytes: 4, wait_ms: 5, ..Select::default() };
     let some = Select { filter: Some(filter), ..all.clone() };
     let attach =
         |action| Request::Attach(Attach { subscription: 7, session: [9; 16], node: 2, action });

@@ -18,6 +18,26 @@ pub const CONFIGURED_GROUPS_MAX: usize = 10_000;
 pub const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
 /// The heartbeat interval in a group with server-side assignment.
 pub const HEARTBEAT_INTERVAL: &str = "consumer.heartbeat.interval.ms";
+/// The names of the configs of share groups.
+pub mod share {
+    /// The time without a heartbeat after which a member is removed.
+    pub const SESSION_TIMEOUT: &str = "share.session.timeout.ms";
+    /// The interval between a member's heartbeats.
+    pub const HEARTBEAT_INTERVAL: &str = "share.heartbeat.interval.ms";
+    /// The duration of a record's lease.
+    pub const LOCK_DURATION: &str = "share.record.lock.duration.ms";
+    /// The number of deliveries after which a record has failed.
+    pub const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
+    /// The number of records that are leased at a time in one partition.
+    pub const LOCKS_MAX: &str = "share.partition.max.record.locks";
+    /// The position at which a group starts in a partition.
+    pub const OFFSET_RESET: &str = "share.auto.offset.reset";
+    /// Whether the records of open and aborted transactions are delivered.
+    pub const ISOLATION_LEVEL: &str = "share.isolation.level";
+    /// Whether members may renew their leases.
+    pub const RENEW_ENABLE: &str = "share.renew.acknowledge.enable";
+}
+
 /// The bytes per second at which a broker sends the copies of a reassignment.
 pub const THROTTLED_RATE: &str = "leader.replication.throttled.rate";
 
@@ -57,9 +77,14 @@ impl Catalog {
         &self.configs.0[resource as usize]
     }
 
+    /// Returns a group's config, if it is set.
+    pub fn group_config(&self, group: &str, config: &str) -> Option<&str> {
+        Some(self.configs(ConfigResource::Group).get(group)?.get(config)?)
+    }
+
     /// Returns a group's config in milliseconds, if it is set.
     pub fn group_config_ms(&self, group: &str, config: &str) -> Option<u32> {
-        self.configs(ConfigResource::Group).get(group)?.get(config)?.parse().ok()
+        self.group_config(group, config)?.parse().ok()
     }
 
     /// Returns the [`THROTTLED_RATE`] of a node, if it is in effect: while a shard moves and no

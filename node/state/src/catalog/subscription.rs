@@ -7,6 +7,7 @@ use minicbor::{Decode, Encode};
 use super::topic::RequestId;
 use crate::event_filter::EventFilter;
 use crate::filter::{FilterText, PatternSyntax};
+use crate::group::TopicPartition;
 
 /// Maximum number of durable subscriptions in a cluster, including feeds. Every node keeps all of
 /// them in memory: about 300 bytes each, or 600 for a feed, plus the filters and the label.
@@ -91,6 +92,38 @@ pub struct Feed {
     /// If set, the feed copies only from topics that this user may read.
     #[n(5)]
     pub owner: Option<FeedOwner>,
+    /// If set, the feed copies only this partition, for a share group. Requires the feature level
+    /// [`SHARE_GROUPS`](crate::catalog::FeatureLevel::SHARE_GROUPS).
+    #[n(6)]
+    pub share: Option<SharePartition>,
+}
+
+/// One partition of a share group.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct SharePartition {
+    /// The group's name.
+    #[n(0)]
+    pub group: String,
+    /// The topic and the partition's number.
+    #[n(1)]
+    pub at: TopicPartition,
+}
+
+impl SharePartition {
+    /// The prefix of the names of the feeds and queues that implement share groups.
+    pub const PREFIX: &str = "kontiki.share.";
+}
+
+impl Subscription {
+    /// Whether it reads this partition of a topic that its pattern matches.
+    pub fn covers(&self, at: TopicPartition) -> bool {
+        self.share().is_none_or(|share| share.at == at)
+    }
+
+    /// Returns the partition of a share group that this feed copies.
+    pub fn share(&self) -> Option<&SharePartition> {
+        self.feed.as_ref()?.share.as_ref()
+    }
 }
 
 /// New filters for a feed, which keeps its positions.

@@ -80,7 +80,10 @@ pub(super) fn enter(
         // restored offsets instead of their own.
         let head = GroupSummary::decode(shard, value)?;
         if let Some(name) = key::group::name_of(row_key).filter(|_| head.members > 0) {
-            let (kind, protocol) = (GroupKind::Offsets, String::new());
+            let (kind, protocol) = match head.kind == GroupKind::Share {
+                true => (head.kind, head.protocol.clone()),
+                false => (GroupKind::Offsets, String::new()),
+            };
             let head = GroupSummary { kind, members: 0, protocol, saved_ms: now_ms, ..head };
             changed.push((row_key.clone(), head.encode()));
             changed.push((key::group::state(space, name), Bytes::new()));

@@ -82,7 +82,7 @@ async fn reading_a_partition_missing_from_the_catalog_fails() {
         core.router.propose(shard, command, payloads, options).await.expect("applied");
     }
     let partitions = vec![SelectPart { partition: partition.0, offset: 0 }];
-    let select = Select { partitions, filter: None, max_bytes: 1 << 20, wait_ms: 60_000 };
+    let select = Select { partitions, max_bytes: 1 << 20, wait_ms: 60_000, ..Select::default() };
     let select = call::Select(select);
     let read = core.read_shard(shard, select, core.default_deadline());
     let (parts, payloads) = read.await.expect("a response");
@@ -202,7 +202,7 @@ async fn the_selection_from_a_compressed_batch_is_bounded() {
     while offset < 12 {
         let partitions = vec![SelectPart { partition: location.partition.0, offset }];
         let filter = cel("meta.offset != 1");
-        let select = Select { partitions, filter, max_bytes: 64 << 10, wait_ms: 0 };
+        let select = Select { partitions, filter, max_bytes: 64 << 10, ..Select::default() };
         let deadline = node.broker.node().default_deadline();
         let read =
             node.broker.node().read_shard(location.shard, call::Select(select), deadline).await;

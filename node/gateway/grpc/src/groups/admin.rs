@@ -115,7 +115,8 @@ fn kind_to_wire(kind: GroupKind) -> v1::GroupKind {
     match kind {
         GroupKind::Offsets => v1::GroupKind::Offsets,
         GroupKind::Classic => v1::GroupKind::Classic,
-        GroupKind::Consumer => v1::GroupKind::Consumer,
+        // Clients that match all values of the enum would not compile with another.
+        GroupKind::Consumer | GroupKind::Share => v1::GroupKind::Consumer,
     }
 }
 

@@ -9,10 +9,19 @@ use kontiki_broker::{FeatureLevel, Session};
 use super::{AdminError, authorize_cluster_change, error_fields};
 use crate::api::{Api, RequestContext};
 
-/// The name of the only feature, the version of the transaction protocol (KIP-890).
-pub(crate) const TRANSACTION_FEATURE: &str = "transaction.version";
-/// The version of the transaction protocol that clients may use.
-pub(crate) const TRANSACTION_VERSION: i16 = 2;
+/// The name and level of each feature, and the feature level from which it is enabled: the versions
+/// of the transaction protocol (KIP-890) and of share groups (KIP-932).
+const FEATURES: [(&str, i16, FeatureLevel); 2] = [
+    ("transaction.version", 2, FeatureLevel::TRANSACTIONS),
+    ("share.version", 1, FeatureLevel::SHARE_GROUPS),
+];
+
+/// Returns the features that the cluster has enabled.
+pub(crate) fn enabled(
+    session: &Session,
+) -> impl Iterator<Item = (&'static str, i16, FeatureLevel)> {
+    FEATURES.into_iter().filter(|(.., needed)| session.has_feature_level(*needed))
+}
 
 pub(crate) struct UpdateFeatures;
 
@@ -42,9 +51,7 @@ impl Api for UpdateFeatures {
 
 fn check(session: &Session, update: &FeatureUpdateKey) -> Result<(), AdminError> {
     let (name, level) = (update.feature.as_str(), update.max_version_level);
-    let is_enabled =
-        name == TRANSACTION_FEATURE && session.has_feature_level(FeatureLevel::TRANSACTIONS);
-    let current = if is_enabled { TRANSACTION_VERSION } else { 0 };
+    let current = enabled(session).find(|it| it.0 == name).map_or(0, |it| it.1);
     if level == current {
         return Ok(());
     }

@@ -9,7 +9,10 @@ use tokio::sync::Notify;
 
 use super::order::RequestOrder;
 use crate::Gateway;
+use crate::data::fetch::rack::Redirections;
+use crate::data::fetch::session::FetchSession;
 use crate::failed_batches::FailedBatches;
+use crate::share::session::ShareSessions;
 use crate::transactions::added::AddedPartitions;
 use crate::transactions::connections::ProducerConnections;
 
@@ -29,6 +32,12 @@ pub(crate) struct ConnectionState {
     pub(crate) resubmissions: AtomicU64,
     /// The running requests.
     pub(crate) order: Arc<RequestOrder>,
+    /// Shared by all connections of the listener.
+    pub(crate) shares: Arc<ShareSessions>,
+    /// Whether this connection has opened a share session.
+    pub(crate) has_share_session: AtomicBool,
+    fetch_session: Mutex<FetchSession>,
+    redirections: Mutex<Redirections>,
     added: Mutex<AddedPartitions>,
     deleted: Mutex<BTreeSet<String>>,
     owner: Mutex<Option<(String, ProducerId)>>,
@@ -46,6 +55,10 @@ impl ConnectionState {
             is_librdkafka: AtomicBool::new(false),
             resubmissions: AtomicU64::new(0),
             order: Arc::default(),
+            shares: Arc::clone(&gateway.shares),
+            has_share_session: AtomicBool::new(false),
+            fetch_session: Mutex::new(FetchSession::new(&gateway.fetch_session_room)),
+            redirections: Mutex::default(),
             added: Mutex::default(),
             deleted: Mutex::default(),
             owner: Mutex::default(),
@@ -58,6 +71,14 @@ impl ConnectionState {
     /// request has named since.
     pub(crate) fn deleted_topics(&self) -> MutexGuard<'_, BTreeSet<String>> {
         self.deleted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn fetch_session(&self) -> MutexGuard<'_, FetchSession> {
+        self.fetch_session.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn redirections(&self) -> MutexGuard<'_, Redirections> {
+        self.redirections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the partitions that `Produce` requests have added to a transaction.
@@ -81,6 +102,14 @@ impl ConnectionState {
     pub(super) async fn wait_until_resumed(&self) {
         while self.is_paused.load(Ordering::Acquire) {
             self.resumed.notified().await;
+        }
+    }
+}
+
+impl Drop for ConnectionState {
+    fn drop(&mut self) {
+        if *self.has_share_session.get_mut() {
+            self.shares.close_connection(self.number);
         }
     }
 }

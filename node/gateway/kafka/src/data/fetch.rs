@@ -1,11 +1,12 @@
-//! `Fetch`: returns record batches as stored. Fetch sessions are not supported, so clients send
-//! full fetch requests.
+//! `Fetch`: returns record batches as stored.
 //!
 //! `response` encodes the response; `chunked` splits fetches that exceed the broker's partition
-//! limit.
+//! limit; `session` omits unchanged partitions; `rack` sends a client to a nearer replica.
 
 mod chunked;
+pub(crate) mod rack;
 mod response;
+pub(crate) mod session;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,9 +18,10 @@ use kafka_protocol::messages::{ApiKey, FetchRequest};
 use kontiki_broker::access::{Kind as ResourceKind, Traffic};
 use kontiki_broker::fetch::{self, FetchPartition, FetchedPartition, Isolation};
 use kontiki_broker::options::bounds;
-use kontiki_broker::{Error, Kind};
+use kontiki_broker::{Error, Kind, Routing};
 use tokio::time::sleep;
 
+use self::rack::Place;
 use self::response::{FetchResult, PartitionResult, TopicResult};
 use super::leaders::Leaders;
 use super::{READ_COMMITTED, check_epoch};
@@ -40,82 +42,94 @@ impl Api for Fetch {
     type Response = FetchResult;
 
     async fn handle(call: RequestContext, mut request: FetchRequest) -> FetchResult {
-        let response = FetchResult {
+        let mut response = FetchResult {
             throttle_ms: call.throttle_ms,
             read_committed: request.isolation_level == READ_COMMITTED,
             ..FetchResult::default()
         };
-        // With epoch 0 or -1, a request lists all its partitions, whatever its id (KIP-227).
-        if request.session_id != 0 && !matches!(request.session_epoch, -1 | 0) {
-            return FetchResult { error: ResponseError::FetchSessionIdNotFound.code(), ..response };
+        let begun = call.connection.fetch_session().begin(&mut request, call.version);
+        match begun {
+            Ok(session_id) => response.session_id = session_id,
+            Err(error) => return FetchResult { error: error.code(), ..response },
         }
         let client_id = call.client_id.as_deref().unwrap_or_default();
         let limit = call.session.rate_limit(client_id, Traffic::Fetch);
         if let Some(limit) = &limit {
-            // As in Kafka, a client above its quota gets only the throttle time.
+            // As in Kafka, a client above its quota gets only the throttle time, and no new session.
             if call.throttle_ms > 0 && !limit.charge(0).is_zero() {
-                return response;
+                let session_id = if request.session_epoch > 0 { response.session_id } else { 0 };
+                return FetchResult { session_id, ..response };
             }
             let window = limit.bytes_per_s().saturating_mul(QUOTA_WINDOW_S);
             request.max_bytes = request.max_bytes.min(i32::try_from(window).unwrap_or(i32::MAX));
         }
-        let mut topics = Vec::with_capacity(request.topics.len());
-        let mut to_fetch = Vec::new();
-        for topic in std::mem::take(&mut request.topics) {
-            let resolved_name = match call.version {
-                ..IDS_SINCE => Some(topic.topic.to_string()),
-                _ => call.topic_name(topic.topic_id),
-            };
-            let begin = |requested: &RequestedPartition| {
-                prepare_partition(resolved_name.as_deref(), requested, &mut to_fetch)
-            };
-            let partitions = topic.partitions.iter().map(begin).collect();
-            let resolved_name = resolved_name.unwrap_or_default();
-            let (name, id) = (topic.topic, topic.topic_id);
-            topics.push((TopicResult { name, id, resolved_name, partitions }, topic.partitions));
-        }
-        let read = read(&call, &request, to_fetch).await;
-        let mut read = read.into_iter();
-        let (mut used_bytes, max_bytes) = (0, usize::try_from(request.max_bytes).unwrap_or(0));
-        for (topic, requested) in &mut topics {
-            let open =
-                topic.partitions.iter_mut().zip(requested).filter(|(part, _)| part.error == 0);
-            for (part, requested) in open {
-                let outcome = read.next().expect("each requested partition has an outcome");
-                part.fill(requested.current_leader_epoch, outcome.outcome);
-                part.is_withheld = part.lacks_next_batch(requested, used_bytes, max_bytes);
-                used_bytes += part.batches.iter().map(Bytes::len).sum::<usize>();
-            }
-        }
-        let topics: Vec<TopicResult> = topics.into_iter().map(|(topic, _)| topic).collect();
+        response.topics = fetch_topics(&call, request).await;
         if let Some(limit) = limit {
-            let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             limit.charge(partitions.flat_map(|part| &part.batches).map(Bytes::len).sum());
         }
-        with_leaders(&call, FetchResult { topics, ..response })
+        call.connection.fetch_session().finish(&mut response);
+        with_leaders(&call, response)
     }
 }
 
-/// Adds a requested partition to `to_fetch`. If it is invalid, the returned result has an error
-/// code instead.
-fn prepare_partition(
-    topic: Option<&str>,
-    requested: &RequestedPartition,
-    to_fetch: &mut Vec<FetchPartition>,
-) -> PartitionResult {
+/// Returns a result for each partition of the request.
+async fn fetch_topics(call: &RequestContext, mut request: FetchRequest) -> Vec<TopicResult> {
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in std::mem::take(&mut request.topics) {
+        let resolved_name = match call.version {
+            ..IDS_SINCE => Some(topic.topic.to_string()),
+            _ => call.topic_name(topic.topic_id),
+        };
+        let begin = |requested| check_partition(resolved_name.is_some(), requested);
+        let partitions = topic.partitions.iter().map(begin).collect();
+        let resolved_name = resolved_name.unwrap_or_default();
+        let (name, id) = (topic.topic, topic.topic_id);
+        topics.push((TopicResult { name, id, resolved_name, partitions }, topic.partitions));
+    }
+    let place = Place::of(call, &request.rack_id);
+    if place == Place::OtherRack {
+        rack::redirect(call, &request.rack_id, topics.iter_mut().map(|(topic, _)| topic));
+    }
+    let mut to_fetch = Vec::new();
+    for (topic, requested) in &topics {
+        for (part, requested) in topic.partitions.iter().zip(requested) {
+            if part.preferred_replica.is_some() {
+                request.max_wait_ms = 0;
+            }
+            to_fetch.extend(part.is_open().then(|| FetchPartition {
+                topic: topic.resolved_name.clone(),
+                // A negative index wraps to a partition number that does not exist.
+                partition: requested.partition.cast_unsigned(),
+                offset: requested.fetch_offset.cast_unsigned(),
+                max_bytes: clamp_bytes(requested.partition_max_bytes),
+            }));
+        }
+    }
+    let mut read = read(call, &request, to_fetch, place.routing(&call.session)).await.into_iter();
+    let (mut used_bytes, max_bytes) = (0, usize::try_from(request.max_bytes).unwrap_or(0));
+    for (topic, requested) in &mut topics {
+        let open = topic.partitions.iter_mut().zip(requested).filter(|(part, _)| part.is_open());
+        for (part, requested) in open {
+            let outcome = read.next().expect("each requested partition has an outcome");
+            part.fill(requested.current_leader_epoch, outcome.outcome);
+            part.is_withheld = part.lacks_next_batch(requested, used_bytes, max_bytes);
+            used_bytes += part.batches.iter().map(Bytes::len).sum::<usize>();
+        }
+    }
+    topics.into_iter().map(|(topic, _)| topic).collect()
+}
+
+/// Returns the empty result of a partition, with an error code if its request is invalid.
+fn check_partition(has_topic: bool, requested: &RequestedPartition) -> PartitionResult {
     let part = PartitionResult::new(requested.partition);
-    let Some(topic) = topic else { return part.with_error(ResponseError::UnknownTopicId) };
-    let Ok(offset) = u64::try_from(requested.fetch_offset) else {
-        return part.with_error(ResponseError::OffsetOutOfRange);
-    };
-    to_fetch.push(FetchPartition {
-        topic: topic.to_owned(),
-        // A negative index wraps to a partition number that does not exist.
-        partition: requested.partition.cast_unsigned(),
-        offset,
-        max_bytes: clamp_bytes(requested.partition_max_bytes),
-    });
-    part
+    if !has_topic {
+        part.with_error(ResponseError::UnknownTopicId)
+    } else if requested.fetch_offset < 0 {
+        part.with_error(ResponseError::OffsetOutOfRange)
+    } else {
+        part
+    }
 }
 
 /// Clamps a requested size to the broker's fetch limit.
@@ -128,6 +142,7 @@ async fn read(
     call: &RequestContext,
     request: &FetchRequest,
     partitions: Vec<FetchPartition>,
+    routing: Routing,
 ) -> Vec<FetchedPartition> {
     if partitions.is_empty() {
         return Vec::new();
@@ -138,7 +153,7 @@ async fn read(
         min_bytes: u32::try_from(request.min_bytes).unwrap_or(0),
         max_bytes: clamp_bytes(request.max_bytes),
         max_wait: Duration::from_millis(max_wait_ms.into()),
-        routing: call.session.routing(),
+        routing,
         isolation: match request.isolation_level {
             READ_COMMITTED => Isolation::Committed,
             _ => Isolation::Uncommitted,
@@ -161,6 +176,11 @@ async fn read(
 }
 
 impl PartitionResult {
+    /// Whether the partition still has to be read.
+    fn is_open(&self) -> bool {
+        self.error == 0 && self.preferred_replica.is_none()
+    }
+
     /// Whether the earlier partitions, with `used_bytes`, left some room in the response, but too
     /// little for this partition's next batch.
     fn lacks_next_batch(

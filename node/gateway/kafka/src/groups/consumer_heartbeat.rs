@@ -120,6 +120,7 @@ async fn send_heartbeat(
         wait_ms: 0,
         connection: None,
         unchanged: unchanged.filter(|_| request.member_epoch != 0),
+        is_share: false,
     };
     let group = &request.group_id.0;
     let response = call

@@ -14,7 +14,7 @@ use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::groups::coordinator::{
     GroupDescription, GroupKind, GroupState, MemberDescription, Partitions,
 };
-use kontiki_broker::{Code, Session};
+use kontiki_broker::{Code, Error, Kind, Session};
 
 use super::error::code;
 use super::{stored_name, text};
@@ -70,6 +70,10 @@ async fn describe(call: &RequestContext, group: GroupId) -> DescribedGroup {
     let entry = DescribedGroup::default();
     let described =
         call.session.describe_group(stored_name(&group.0), call.session.routing()).await;
+    let described = described.and_then(|it| match it.kind == GroupKind::Share {
+        true => Err(Error::new(Kind::NotFound, Code::UNKNOWN_GROUP, "it is a share group")),
+        false => Ok(it),
+    });
     let mut description = match described {
         Ok(description) => description,
         Err(error) if error.code == Code::UNKNOWN_GROUP => {
@@ -107,7 +111,7 @@ fn describe_member(
         GroupKind::Offsets | GroupKind::Classic => {
             (member.metadata.into(), member.encoded_assignment.into())
         }
-        GroupKind::Consumer => {
+        GroupKind::Consumer | GroupKind::Share => {
             let topics = member.subscription.topics.into_iter().map(text).collect();
             let subscription = ConsumerProtocolSubscription::default().with_topics(topics);
             (encode_versioned(&subscription), encode_assignment(session, &member.assignment))

@@ -7,7 +7,7 @@ use kontiki_broker::{Code, Error, Kind};
 use crate::error;
 
 /// Returns the Kafka error code for a failed group operation.
-pub(super) fn code(failure: &Error) -> ResponseError {
+pub(crate) fn code(failure: &Error) -> ResponseError {
     match (failure.code, failure.kind) {
         (Code::GROUP_UNKNOWN_MEMBER, _) => ResponseError::UnknownMemberId,
         (Code::GROUP_OLD_GENERATION, _) => ResponseError::IllegalGeneration,

@@ -48,6 +48,7 @@ impl Api for ListGroups {
                         ("classic", describe::state_name(state))
                     }
                     GroupKind::Consumer => ("consumer", consumer_describe::state_name(state)),
+                    GroupKind::Share => ("share", consumer_describe::state_name(state)),
                 };
                 if !matches_filter(&request.states_filter, state)
                     || !matches_filter(&request.types_filter, kind)

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Encodable as _, StrBytes};
 use kontiki_broker::FeatureLevel;
 
-use crate::admin::update_features::{TRANSACTION_FEATURE, TRANSACTION_VERSION};
+use crate::admin::update_features::enabled;
 use crate::api::{Api, ApiEntry, RequestContext};
 use crate::frame::{EncodedResponse, Frame};
 use crate::table;
@@ -47,31 +47,31 @@ impl Api for ApiVersions {
         let response = ApiVersionsResponse::default()
             .with_api_keys(table::all().into_iter().map(version).collect())
             .with_throttle_time_ms(call.throttle_ms);
-        if !call.session.has_feature_level(FeatureLevel::TRANSACTIONS) {
-            return response;
-        }
-        with_transaction_feature(response, call.version)
+        enabled(&call.session).fold(response, |all, one| with_feature(all, one, call.version))
     }
 }
 
-/// Adds the feature `transaction.version`. A client that connected before the feature level was
-/// raised has not seen it, and uses version 1. That works, because the version ranges of the APIs
-/// do not depend on the level.
-fn with_transaction_feature(response: ApiVersionsResponse, version: i16) -> ApiVersionsResponse {
-    let name = StrBytes::from_static_str(TRANSACTION_FEATURE);
+/// Adds a feature. A client that connected before the feature level was raised has not seen
+/// `transaction.version`, and uses version 1. That works, because the version ranges of the APIs do
+/// not depend on the level.
+fn with_feature(
+    mut response: ApiVersionsResponse,
+    (name, level, needed): (&'static str, i16, FeatureLevel),
+    version: i16,
+) -> ApiVersionsResponse {
+    let name = StrBytes::from_static_str(name);
     let supported = SupportedFeatureKey::default()
         .with_name(name.clone())
         .with_min_version(if version >= FEATURE_ZERO_SINCE { 0 } else { 1 })
-        .with_max_version(TRANSACTION_VERSION);
+        .with_max_version(level);
     let finalized = FinalizedFeatureKey::default()
         .with_name(name)
-        .with_min_version_level(TRANSACTION_VERSION)
-        .with_max_version_level(TRANSACTION_VERSION);
+        .with_min_version_level(level)
+        .with_max_version_level(level);
+    response.supported_features.push(supported);
+    response.finalized_features.push(finalized);
     // Clients use the features with the highest epoch that any node has reported.
-    response
-        .with_supported_features(vec![supported])
-        .with_finalized_features_epoch(FeatureLevel::TRANSACTIONS.0.into())
-        .with_finalized_features(vec![finalized])
+    response.with_finalized_features_epoch(needed.0.into())
 }
 
 fn version(row: &ApiEntry) -> ApiVersion {

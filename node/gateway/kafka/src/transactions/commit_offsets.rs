@@ -30,7 +30,11 @@ impl Api for TxnOffsetCommit {
     ) -> TxnOffsetCommitResponse {
         let (name, group) = (request.transactional_id.as_str(), request.group_id.as_str());
         let producer = identity(request.producer_id.0, request.producer_epoch);
-        let by = committer(&request.member_id, &request.group_instance_id, request.generation_id);
+        let by = committer(
+            &request.member_id,
+            &request.group_instance_id,
+            request.generation_id_or_member_epoch,
+        );
         let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
         let staged = async {
             check_name_bytes(request.topics.iter().map(|it| (it.name.len(), it.partitions.len())))?;

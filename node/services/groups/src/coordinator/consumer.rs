@@ -9,6 +9,7 @@
 mod classic_members;
 mod members;
 mod reconcile;
+mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,6 +40,8 @@ pub(crate) struct ConsumerGroup {
     members: BTreeMap<String, Member>,
     /// Version of the topic metadata when the subscriptions were last resolved.
     topics_version: Option<u64>,
+    /// Whether this is a share group. The group's summary stores that, as its kind.
+    pub(crate) is_share: bool,
 }
 
 impl ConsumerGroup {
@@ -46,13 +49,18 @@ impl ConsumerGroup {
         let StoredConsumer { topics, members } = stored;
         let members = members.into_iter().map(|(id, row)| (id, Member::load(row, now)));
         let topics = topics.into_iter().map(|(topic, count)| (TopicId(topic), count));
-        Self { topics: topics.collect(), members: members.collect(), topics_version: None }
+        Self { topics: topics.collect(), members: members.collect(), ..Self::default() }
     }
 
     pub(crate) fn stored(&self) -> StoredConsumer {
         let members = self.members.iter().map(|(id, member)| (id.clone(), member.row.clone()));
         let topics = self.topics.iter().map(|(topic, count)| (topic.0, *count));
         StoredConsumer { topics: topics.collect(), members: members.collect() }
+    }
+
+    /// Returns the group's kind and protocol type.
+    pub(crate) fn kind(&self) -> (GroupKind, &'static str) {
+        if self.is_share { (GroupKind::Share, "share") } else { (GroupKind::Consumer, "consumer") }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -84,8 +92,10 @@ impl ConsumerGroup {
             }
             Err(rejection) => return context.respond(token, Err(rejection)),
         };
-        let changed =
-            self.reconcile(context, &id, reported.1.as_ref().map(|owned| (reported.0, owned)));
+        let changed = match self.is_share {
+            true => self.grant_shared(context, &id),
+            false => self.reconcile(context, &id, reported.1.as_ref().map(|it| (reported.0, it))),
+        };
         let response = self.heartbeat_response(context, &id, changed);
         let is_up_to_date =
             response.epoch == reported.0 && reported.1.as_ref() == Some(&response.assignment);
@@ -227,6 +237,9 @@ impl ConsumerGroup {
     /// Starts a new epoch and computes every member's target assignment.
     fn reassign(&mut self, context: &mut Context<'_>) {
         context.next_epoch();
+        if self.is_share {
+            return self.assign_shared();
+        }
         // Use the assignor that most members prefer; on a tie, the default.
         let votes = |assignor: Assignor| {
             let prefers = |member: &&Member| member.assignor() == Some(assignor);
@@ -352,6 +365,7 @@ impl ConsumerGroup {
         };
         let state = match self.members.values().all(is_reconciled) {
             _ if self.members.is_empty() => GroupState::Empty,
+            _ if self.is_share => GroupState::Stable,
             true => GroupState::Stable,
             false => GroupState::Reconciling,
         };
@@ -366,12 +380,13 @@ impl ConsumerGroup {
             ..MemberDescription::default()
         };
         let assignor = self.members.values().find_map(Member::assignor).unwrap_or_default();
+        let (kind, protocol_type) = self.kind();
         GroupDescription {
-            kind: GroupKind::Consumer,
+            kind,
             state,
             epoch,
-            protocol_type: "consumer".to_owned(),
-            protocol: assignor.name().to_owned(),
+            protocol_type: protocol_type.to_owned(),
+            protocol: if self.is_share { share::ASSIGNOR } else { assignor.name() }.to_owned(),
             members: self.members.iter().map(describe).collect(),
         }
     }

@@ -227,6 +227,9 @@ pub struct Heartbeat {
     /// unchanged.
     #[n(10)]
     pub unchanged: Option<UnchangedPart>,
+    /// Whether the member belongs to a share group. Needs feature level 10.
+    #[cbor(n(11), with = "kontiki_state::codec::unset", has_nil)]
+    pub is_share: bool,
 }
 
 /// Tells whether a heartbeat omits the subscribed topic names or the topic pattern. Kafka clients

@@ -89,6 +89,23 @@ impl Coordinator {
         Ok(Self { limits, epoch, members, now_ms, ..Self::default() })
     }
 
+    /// Makes a group without members, or one that was just loaded, a share group. It stays one, so
+    /// the caller must pass no requests of other protocols.
+    pub fn make_share(&mut self) {
+        if !matches!(self.members, Members::Consumer(_)) {
+            (self.members, self.changed) = (Members::Consumer(ConsumerGroup::default()), true);
+        }
+        if let Members::Consumer(group) = &mut self.members {
+            group.is_share = true;
+        }
+    }
+
+    /// Whether this is a share group.
+    #[must_use]
+    pub fn is_share(&self) -> bool {
+        matches!(&self.members, Members::Consumer(group) if group.is_share)
+    }
+
     /// Sets the session timeout of Kafka members, and the heartbeat interval. They
     /// apply to a member from its next heartbeat.
     pub fn set_timeouts(&mut self, session_ms: u32, heartbeat_ms: u32) {
@@ -204,13 +221,8 @@ impl Coordinator {
                 (GroupKind::Classic, stored.members.len(), protocol, StoredMembers::Classic(stored))
             }
             Members::Consumer(group) => {
-                let (stored, protocol) = (group.stored(), "consumer".to_owned());
-                (
-                    GroupKind::Consumer,
-                    stored.members.len(),
-                    protocol,
-                    StoredMembers::Consumer(stored),
-                )
+                let (stored, (kind, protocol)) = (group.stored(), group.kind());
+                (kind, stored.members.len(), protocol.to_owned(), StoredMembers::Consumer(stored))
             }
         };
         let members = u32::try_from(members).unwrap_or(u32::MAX);

@@ -1,4 +1,4 @@
-//! Handles a fetch on the leader: selects the batches, waits for `min_bytes` and reads the
+//! Handles a fetch on a replica: selects the batches, waits for `min_bytes` and reads the
 //! payloads.
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
 use tokio::time::Instant;
 
+use super::Followers;
 use crate::fetch::{ByteAllowance, ByteBudget};
 use crate::isolation::{IsolatedView, VisibleBatches, readable_end, unstable_from};
 
@@ -54,7 +55,12 @@ struct FetchPlan {
     missing: bool,
 }
 
-pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<ReadOutput, Error> {
+/// Without `followers`, the replica must be the leader.
+pub(super) async fn fetch(
+    reading: &ReadContext<'_>,
+    fetch: &Fetch,
+    followers: Option<&Followers>,
+) -> Result<ReadOutput, Error> {
     let node = reading.node;
     // Keep the payloads from being moved or deleted on disk while this fetch reads them.
     let _pin = node.payloads.pin();
@@ -69,7 +75,10 @@ pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<Re
     let (mut watch, mut ticket) = (None, None);
     let plan = loop {
         kontiki_storage::cold::admit(reading.deadline).await;
-        let found = reading.read_confirmed(planned).await?;
+        let found = match followers {
+            None => reading.read_confirmed(planned).await?,
+            Some(followers) => Box::pin(plan_on_follower(reading, followers, planned)).await?,
+        };
         let now = Instant::now();
         let enough = found.complete || found.bytes >= u64::from(fetch.min_bytes);
         let is_being_created = found.missing && now < reading.creation_deadline();
@@ -91,10 +100,33 @@ pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<Re
         let recheck_at =
             now + if is_being_created { RECHECK_INTERVAL } else { node.reads.recheck_interval() };
         let wake = if is_being_created { recheck_at } else { recheck_at.min(until) };
-        reading.wait(watch, wake).await;
+        match followers {
+            None => reading.wait(watch, wake).await,
+            Some(_) => drop(tokio::time::timeout_at(wake, watch.changed()).await),
+        }
     };
     drop(ticket);
+    for (requested, part) in fetch.partitions.iter().zip(&plan.parts) {
+        if let (PartitionPlan::OutOfRange(state), None) = (part, followers) {
+            count_missed(reading, (requested.partition, state), requested.offset);
+        }
+    }
     respond(reading, fetch, plan, options.turn).await
+}
+
+async fn plan_on_follower(
+    reading: &ReadContext<'_>,
+    followers: &Followers,
+    planned: impl Fn(&dyn View, Space) -> StorageResult<FetchPlan>,
+) -> Result<FetchPlan, Error> {
+    followers.check(reading).await?;
+    let found = reading.check_corruption(reading.read_rows(&planned)).await?;
+    if !found.parts.iter().any(|part| matches!(part, PartitionPlan::OutOfRange(_))) {
+        return Ok(found);
+    }
+    // The client may have read further on the leader.
+    followers.catch_up(reading).await?;
+    reading.check_corruption(reading.read_rows(&planned)).await
 }
 
 /// Parameters for selecting the batches of a fetch.
@@ -236,10 +268,7 @@ async fn respond(
             PartitionPlan::Moved => Err(Error::moved()),
             PartitionPlan::Queue => Err(IsAQueue(PartitionId(requested.partition)).into()),
             PartitionPlan::Missing => Err(reading.missing_error(requested.partition)),
-            PartitionPlan::OutOfRange(state) => {
-                count_missed(reading, (requested.partition, &state), requested.offset);
-                Err(out_of_range(requested.offset, &state))
-            }
+            PartitionPlan::OutOfRange(state) => Err(out_of_range(requested.offset, &state)),
             PartitionPlan::Read { state, visible } => {
                 let VisibleBatches { batches, mut next, mut aborted } = visible;
                 let (mut count, mut damage, planned_next) = (0, None, next);

@@ -31,7 +31,7 @@ use kontiki_storage::key::Space;
 use tokio::time::Instant;
 
 use crate::Log;
-use crate::isolation::{IsolatedView, VisibleBatches};
+use crate::isolation::{IsolatedView, VisibleBatches, readable_end};
 
 /// Maximum time that one request spends evaluating filters.
 const EXAMINED_MAX: Duration = Duration::from_millis(200);
@@ -70,10 +70,12 @@ pub(super) async fn select(
     let until = reading.started + Duration::from_millis(select.wait_ms.into());
     let until = until.min(reading.deadline);
     let turn = log.node.reads.rotation();
+    let isolation =
+        if select.is_uncommitted { Isolation::Uncommitted } else { Isolation::Filtered };
     let (mut watch, mut ticket) = (None, None);
     let plan = loop {
         let planned = |view: &dyn View, space: Space| {
-            let rows = IsolatedView::new(reading.replica, view, space, Isolation::Filtered);
+            let rows = IsolatedView::new(reading.replica, view, space, isolation);
             plan_select(log, rows, select, turn)
         };
         kontiki_storage::cold::admit(reading.deadline).await;
@@ -147,7 +149,7 @@ fn plan_partition(
     let (start, end) = (state.log_start_offset, state.log_end_offset);
     let from = Offset(part.offset).max(start).min(end);
     let mut visible = VisibleBatches::empty(from);
-    if from < state.last_stable_offset() && bytes_max > 0 {
+    if from < readable_end(&state, rows.isolation) && bytes_max > 0 {
         let rows_max = log.node.options.fetch.rows_max;
         let limit = FetchLimit { bytes_max, rows_max };
         match read::batches_from(view, space, id, &state, from, limit)? {
@@ -157,6 +159,7 @@ fn plan_partition(
             BatchReadPlan::BelowStart | BatchReadPlan::AboveEnd => {}
         }
     }
+    visible.batches.retain(|batch| !batch.is_marker());
     let moved = visible.next.0 != part.offset;
     let missed = super::missed_from(&state, part.offset);
     Ok(moved.then_some(PartitionPlan::Read { from, end, missed, visible }))

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use kontiki_routing::Pattern;
 use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::{Catalog, CatalogVersion, Subscription, Topic};
+use kontiki_state::group::TopicPartition;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 
 use super::commit::ByShard;
@@ -61,6 +62,8 @@ pub(super) struct Cursors {
     pattern: Pattern,
     /// The topics that the client may read.
     readable: NameFilter,
+    /// The only partition that is read, for the feed of a share group.
+    only: Option<TopicPartition>,
     /// Matching topics, each with the number of its partitions that have a cursor.
     topics: BTreeMap<TopicId, usize>,
     /// The lowest topic id that has not been checked against the subscription's topic pattern yet.
@@ -93,6 +96,7 @@ impl Cursors {
         Self {
             pattern,
             readable,
+            only: None,
             topics: BTreeMap::new(),
             next_topic: TopicId(0),
             version: CatalogVersion(0),
@@ -109,8 +113,9 @@ impl Cursors {
             return Ok(Self::new(compile_pattern(&row.pattern, row.syntax)?, NameFilter::all()));
         }
         let topic = row.pattern.clone();
-        let only = NameFilter::matching(move |name| name == topic);
-        Ok(Self::new(compile_pattern("#", PatternSyntax::Amqp)?, only))
+        let named = NameFilter::matching(move |name| name == topic);
+        let only = row.share().map(|share| share.at);
+        Ok(Self { only, ..Self::new(compile_pattern("#", PatternSyntax::Amqp)?, named) })
     }
 
     /// Whether `catalog` is older than one that this subscription has already seen, for example
@@ -157,6 +162,10 @@ impl Cursors {
             }
             let name: Arc<str> = topic.name.as_str().into();
             for (number, location) in (0..).zip(&topic.partitions).skip(before) {
+                let at = TopicPartition { topic: topic.topic, partition: number };
+                if self.only.is_some_and(|only| only != at) {
+                    continue;
+                }
                 change.joined.entry(location.shard).or_default().push((location.partition, ()));
                 self.insert(location.partition, Arc::clone(&name), number, location.shard);
             }

@@ -417,7 +417,8 @@ impl SubscriptionStream {
             let wait_ms = u32::try_from(self.log.node.reads.recheck_interval().as_millis())
                 .unwrap_or(u32::MAX);
             let filter = self.filter.clone();
-            let select = Select { partitions, filter, max_bytes: share, wait_ms };
+            let select =
+                Select { partitions, filter, max_bytes: share, wait_ms, is_uncommitted: false };
             let select_future =
                 send_select(Arc::clone(&self.log), group.shard, select, self.serial);
             let (select_future, handle) = abortable(select_future);

@@ -54,11 +54,15 @@ impl Feeds {
             if_not_exists: false,
         };
         let start_offset = Some(start_offset);
-        let feed = Feed { queue, start_offset, events, label, is_exact: true, owner: None };
+        let feed = Feed { queue, start_offset, events, label, is_exact: true, ..Feed::default() };
         self.create_subscription(subscription, feed).await
     }
 
-    async fn create_subscription(&self, create: NewSubscription, feed: Feed) -> Result<(), Error> {
+    pub(super) async fn create_subscription(
+        &self,
+        create: NewSubscription,
+        feed: Feed,
+    ) -> Result<(), Error> {
         self.check_level("feeds", FeatureLevel::EVENTS)?;
         CompiledFilter::new(&feed.events)?;
         self.queues.queue(&feed.queue)?;

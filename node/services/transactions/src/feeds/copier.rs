@@ -269,7 +269,8 @@ impl Copier {
     fn fail(&mut self, error: Error) -> Duration {
         self.stored = None;
         let (delay, is_paused) = self.pacing.fail(&error, self.service.statuses.retrying());
-        if !is_paused {
+        // A share group's queue is meant to hold only the start of a backlog.
+        if !is_paused || self.source.row.share().is_some() && pacing::is_full(&error) {
             self.resume();
             return delay;
         }

@@ -15,11 +15,11 @@ use super::BY_CORRELATION_LABEL;
 /// The header that marks a message as copied by a feed.
 pub const SOURCE_TOPIC_HEADER: &str = "kontiki.source.topic";
 const TOPIC: &str = SOURCE_TOPIC_HEADER;
-const PARTITION: &str = "kontiki.source.partition";
-const OFFSET: &str = "kontiki.source.offset";
-const TIMESTAMP: &str = "kontiki.source.timestamp";
+pub(super) const PARTITION: &str = "kontiki.source.partition";
+pub(super) const OFFSET: &str = "kontiki.source.offset";
+pub(super) const TIMESTAMP: &str = "kontiki.source.timestamp";
 /// Marks a record with a null value, because a message cannot have a null body.
-const TOMBSTONE: &str = "kontiki.source.tombstone";
+pub(super) const TOMBSTONE: &str = "kontiki.source.tombstone";
 /// Names a topic that an earlier feed copied the record from. A dead letter can be routed to a
 /// topic, and be copied again.
 const EARLIER_TOPIC: &str = "kontiki.source.earlier-topic";

@@ -81,10 +81,13 @@ pub(crate) fn unmatched_delay(readers: u32) -> Duration {
 
 /// Whether a queue refused messages because of their number or size, or because one is invalid.
 fn is_about_messages(error: &Error) -> bool {
-    let is_full = error.kind == Kind::Throttled
+    is_full(error) || error.kind == Kind::Invalid
+}
+
+pub(crate) fn is_full(error: &Error) -> bool {
+    error.kind == Kind::Throttled
         && error.code.is_state_machine_code()
-        && error.code != Code::TRANSACTION_LIMIT;
-    is_full || error.kind == Kind::Invalid
+        && error.code != Code::TRANSACTION_LIMIT
 }
 
 /// Whether an error is normal during a leader change or under load.

@@ -8,6 +8,7 @@ use kontiki_log::subscriptions::topic_filter;
 use kontiki_raft::Shard;
 use kontiki_shards::{NameFilter, PartitionLocation, Tasks};
 use kontiki_state::catalog::{Catalog, CatalogVersion, Subscription, Topic};
+use kontiki_state::group::TopicPartition;
 use kontiki_state::partition::PositionKey;
 use kontiki_storage::id::{ShardId, SubscriptionId, TopicId};
 use tokio::task::AbortHandle;
@@ -85,7 +86,11 @@ impl TrackedFeed {
             for (number, at) in (0..).zip(&topic.partitions) {
                 let (partition, shard) = (at.partition, at.shard);
                 let location = PartitionLocation { topic: topic.topic, partition, shard };
-                found.extend(shards.contains(&shard).then_some((topic, number, location)));
+                let is_read =
+                    self.row.covers(TopicPartition { topic: topic.topic, partition: number });
+                found.extend(
+                    (is_read && shards.contains(&shard)).then_some((topic, number, location)),
+                );
             }
         }
         found

@@ -22,6 +22,7 @@ use kontiki_state::{Rejection, shard};
 use tokio::time::Instant;
 
 use crate::feeds::message::Converter;
+use crate::feeds::share;
 use crate::feeds::{Feeds, is_persistent};
 
 /// Maximum number of matching records of one read. A stored batch can have far more.
@@ -153,7 +154,7 @@ impl Source {
         }
     }
 
-    /// Returns the offsets from the end of the expired records to the last stable offset; `None` if
+    /// Returns the offsets from the end of the expired records to that of the readable ones; `None` if
     /// the partition is not created yet, or deleted. Fails while it is moving.
     pub(crate) async fn range(
         &self,
@@ -166,7 +167,18 @@ impl Source {
             return Err(Error::moved());
         }
         let state = state.filter(PartitionState::is_live);
-        Ok(state.map(|state| state.expired_to..state.last_stable_offset().0))
+        let is_uncommitted = self.is_uncommitted(reading.node);
+        Ok(state.map(|state| {
+            let end =
+                if is_uncommitted { state.log_end_offset } else { state.last_stable_offset() };
+            state.expired_to..end.0
+        }))
+    }
+
+    /// Whether the feed also copies open and aborted transactions, as a share group does by default.
+    fn is_uncommitted(&self, node: &Node) -> bool {
+        let Some(share) = self.row.share() else { return false };
+        !node.catalog.read(|it| share::Settings::of(it, &share.group).is_read_committed)
     }
 
     /// Reads about `max_bytes` of committed records at `offset`, which must be below the end of the
@@ -182,7 +194,8 @@ impl Source {
             self.events = Some(CompiledFilter::new(&self.feed().events)?);
         }
         let partitions = vec![SelectPart { partition: self.location.partition.0, offset }];
-        let select = Select { partitions, filter: self.row.filter.clone(), max_bytes, wait_ms: 0 };
+        let (filter, is_uncommitted) = (self.row.filter.clone(), self.is_uncommitted(reading.node));
+        let select = Select { partitions, filter, max_bytes, wait_ms: 0, is_uncommitted };
         let ReadOutput { response, payloads } = service.log.serve_select(reading, &select).await?;
         if self.follow_filters(reading.node) {
             return Ok(Selection { next: offset, ..Selection::default() });
@@ -243,7 +256,8 @@ impl Source {
     fn decode(&self, selected: SelectedRecords, payloads: Vec<Bytes>) -> Result<Selection, Error> {
         let SelectedRecords { next_offset: next, failed_offsets: failed, unmatched, .. } = selected;
         let mut selection = Selection { next, failed, unmatched, ..Selection::default() };
-        let mut decompressed = 0;
+        // The dead letters of a share group stay in its own queue.
+        let (mut decompressed, may_loop) = (0, self.row.share().is_none());
         for (payload, offsets) in payloads.into_iter().zip(selected.batches) {
             let mut offsets = offsets.into_iter();
             let records = Batch::from_verified(payload, &STORED_LIMITS)?.records(&STORED_LIMITS)?;
@@ -257,7 +271,9 @@ impl Source {
                 }
                 match &self.events {
                     Some(filter) if !matches(filter, &record) => {}
-                    None if self.converter.has_returned(&record) => selection.returned.push(offset),
+                    None if may_loop && self.converter.has_returned(&record) => {
+                        selection.returned.push(offset);
+                    }
                     Some(_) | None => selection.records.push((offset, record)),
                 }
             }

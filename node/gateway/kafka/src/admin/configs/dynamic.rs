@@ -7,11 +7,13 @@ use kontiki_broker::Session;
 use kontiki_broker::access::Kind;
 use kontiki_broker::configs::{
     ConfigChanges, ConfigResource, Configs, HEARTBEAT_INTERVAL, SESSION_TIMEOUT, THROTTLED_RATE,
+    share,
 };
+use kontiki_broker::feeds::share::OffsetReset;
 
 use super::changes::ConfigChange;
 use super::entry::{ConfigEntry, ConfigSource};
-use super::table::ConfigType::{self, Boolean, Int, Long};
+use super::table::ConfigType::{self, Boolean, Int, Long, String as Text};
 use super::table::NO_LIMIT;
 use crate::admin::AdminError;
 
@@ -20,7 +22,7 @@ type Definition = (&'static str, ConfigType, &'static str, i64, &'static str);
 
 const NO_COUNTERPART: &str = "No effect: it tunes a mechanism that only Kafka has.";
 
-/// The configs of a consumer group. The node's settings have the session timeout's default and
+/// The configs of a group. The node's settings have the session timeout's default and
 /// range.
 const GROUP: &[Definition] = &[
     ("consumer.assignment.interval.ms", Int, "0", -1, NO_COUNTERPART),
@@ -34,7 +36,28 @@ const GROUP: &[Definition] = &[
          500 to 5000, depending on the number of groups.",
     ),
     (SESSION_TIMEOUT, Int, "", 1, "The time without a heartbeat after which a member is removed."),
+    ("share.assignment.interval.ms", Int, "0", -1, NO_COUNTERPART),
+    ("share.assignor.offload.enable", Boolean, "false", 0, NO_COUNTERPART),
+    (share::OFFSET_RESET, Text, "latest", 0, "The start in a partition without a position."),
+    (share::DELIVERY_LIMIT, Int, "5", 1, "The deliveries after which a record has failed."),
+    (share::HEARTBEAT_INTERVAL, Int, "5000", 100, "As consumer.heartbeat.interval.ms."),
+    (share::ISOLATION_LEVEL, Text, "read_uncommitted", 0, "Whether aborted records are delivered."),
+    (share::LOCKS_MAX, Int, "2000", 1, "The records that members can hold in one partition."),
+    (share::LOCK_DURATION, Int, "30000", 1_000, "The time in which a record must be acknowledged."),
+    (share::RENEW_ENABLE, Boolean, "true", 0, "Whether members may renew their locks."),
+    (share::SESSION_TIMEOUT, Int, "", 1, "As consumer.session.timeout.ms."),
 ];
+
+/// The maximums of configs. A delivery count has 16 bits, and a queue holds 50,000 records.
+const MAXIMUMS: [(&str, i64); 3] = [
+    (share::DELIVERY_LIMIT, 32_767),
+    (share::LOCKS_MAX, 50_000),
+    (share::LOCK_DURATION, 604_800_000),
+];
+
+/// The session timeout and the heartbeat interval of each type of group.
+const TIMEOUTS: [(&str, &str); 2] =
+    [(SESSION_TIMEOUT, HEARTBEAT_INTERVAL), (share::SESSION_TIMEOUT, share::HEARTBEAT_INTERVAL)];
 
 /// The broker configs that can be changed. Those without an effect only tune performance in Kafka.
 const BROKER: &[Definition] = &[
@@ -103,7 +126,8 @@ pub(super) fn of_group(session: &Session, group: &str) -> Result<Vec<ConfigEntry
     }
     let session_ms = session.group_options().session_ms.to_string();
     let entries = GROUP.iter().map(|it| {
-        let default = if it.0 == SESSION_TIMEOUT { session_ms.as_str() } else { it.2 };
+        let default =
+            if TIMEOUTS.iter().any(|(name, _)| *name == it.0) { session_ms.as_str() } else { it.2 };
         entry(it, default, &layers)
     });
     Ok(entries.collect())
@@ -145,7 +169,18 @@ pub(super) fn parse(
 
 fn parse_value(definition: &Definition, value: &str) -> Result<String, AdminError> {
     let (name, kind, _, min, _) = *definition;
+    let max = MAXIMUMS.iter().find(|it| it.0 == name).map_or(i64::MAX, |it| it.1);
     let expected = match value.parse::<i64>() {
+        _ if name == share::OFFSET_RESET => match OffsetReset::parse(value) {
+            Some(_) => return Ok(value.to_owned()),
+            None => "earliest, latest, or by_duration: and a duration such as PT1H".to_owned(),
+        },
+        _ if name == share::ISOLATION_LEVEL
+            && !["read_committed", "read_uncommitted"].contains(&value) =>
+        {
+            "read_committed or read_uncommitted".to_owned()
+        }
+        Ok(number) if number > max => format!("at most {max}"),
         _ if !kind.accepts(value) => format!("type {kind:?}"),
         Ok(number) if number < min => format!("at least {min}"),
         Ok(number) => return Ok(number.to_string()),
@@ -167,25 +202,27 @@ pub(super) fn check_timeouts(
         value.and_then(|value| value.parse::<u32>().ok())
     };
     let (min, max) = (options.session_min_ms, options.session_max_ms);
-    let session_ms = value_of(SESSION_TIMEOUT);
-    if let Some(ms) = session_ms.filter(|ms| !(min..=max).contains(ms)) {
-        return Err(invalid(format!(
-            "invalid value for config {SESSION_TIMEOUT}={ms}: expected {min} to {max} \
-             (broker.groups.session_min_ms and session_max_ms)"
-        )));
+    for (session, heartbeat) in TIMEOUTS {
+        let session_ms = value_of(session);
+        if let Some(ms) = session_ms.filter(|ms| !(min..=max).contains(ms)) {
+            return Err(invalid(format!(
+                "invalid value for config {session}={ms}: expected {min} to {max} \
+                 (broker.groups.session_min_ms and session_max_ms)"
+            )));
+        }
+        let session_ms = session_ms.unwrap_or(options.session_ms);
+        if let Some(ms) = value_of(heartbeat).filter(|ms| *ms >= session_ms) {
+            return Err(invalid(format!(
+                "{heartbeat}={ms} must be less than {session}={session_ms}"
+            )));
+        }
     }
-    let session_ms = session_ms.unwrap_or(options.session_ms);
-    match value_of(HEARTBEAT_INTERVAL) {
-        Some(ms) if ms >= session_ms => Err(invalid(format!(
-            "{HEARTBEAT_INTERVAL}={ms} must be less than {SESSION_TIMEOUT}={session_ms}"
-        ))),
-        Some(_) | None => Ok(()),
-    }
+    Ok(())
 }
 
 fn unknown(name: &str) -> AdminError {
     let reason = match name.split('.').next() {
-        Some("share" | "errors") => "share groups are not supported",
+        Some("errors") => "failed records go to the group's queue kontiki.share.GROUP.*.failed",
         Some("streams") => "group.protocol=streams is not supported",
         Some(_) | None => "it is unknown; DescribeConfigs lists the valid names",
     };

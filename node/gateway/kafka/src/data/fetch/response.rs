@@ -17,6 +17,8 @@ const COMPACT_SINCE: i16 = 12;
 pub(crate) struct FetchResult {
     pub(super) throttle_ms: i32,
     pub(super) error: i16,
+    /// 0 if the request has no fetch session.
+    pub(super) session_id: i32,
     /// Whether the client asked for `read_committed`. Otherwise the lists of aborted transactions
     /// are null.
     pub(super) read_committed: bool,
@@ -48,6 +50,8 @@ pub(super) struct PartitionResult {
     pub(super) is_withheld: bool,
     /// The current leader and its epoch, if the client's metadata is stale.
     pub(super) leader: Option<(BrokerId, i32)>,
+    /// The follower from which the client should fetch instead.
+    pub(super) preferred_replica: Option<BrokerId>,
     pub(super) batches: Vec<Bytes>,
 }
 
@@ -62,6 +66,7 @@ impl PartitionResult {
             aborted: Vec::new(),
             is_withheld: false,
             leader: None,
+            preferred_replica: None,
             batches: Vec::new(),
         }
     }
@@ -128,8 +133,7 @@ impl WriteResponse for FetchResult {
         to.put_i32(self.throttle_ms);
         if version >= 7 {
             to.put_i16(self.error);
-            // Session ID 0: no fetch session.
-            to.put_i32(0);
+            to.put_i32(self.session_id);
         }
         encoding.put_length(to, self.topics.len());
         for topic in self.topics {
@@ -173,8 +177,7 @@ impl PartitionResult {
             encoding.put_null(to);
         }
         if version >= 11 {
-            // No preferred read replica.
-            to.put_i32(-1);
+            to.put_i32(self.preferred_replica.map_or(-1, |node| node.0));
         }
         encoding.put_length(to, self.batches.iter().map(Bytes::len).sum());
         for batch in self.batches {

@@ -68,7 +68,7 @@ async fn after_a_rebalance_the_old_owner_cannot_commit_and_the_new_one_waits() {
         let mut producer = Producer::init(&mut client, "t", variant).await;
         let request = |member: &JoinGroupResponse, generation, offset| {
             let request = producer.offset_request(offset).with_member_id(member.member_id.clone());
-            request.with_generation_id(generation)
+            request.with_generation_id_or_member_epoch(generation)
         };
         let old = join(&mut client, 3, GROUP, "").await;
         assert_eq!(

@@ -1,0 +1,154 @@
+//! Fetch sessions (KIP-227). A request names only the partitions that it changes, and a response only
+//! those that have changed. A connection has at most one session, which ends with it.
+//!
+//! Memory: about 200 bytes for each partition, of which a listener caches [`PARTITIONS_MAX`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{FetchRequest, TopicName};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use uuid::Uuid;
+
+use super::IDS_SINCE;
+use super::response::{FetchResult, PartitionResult};
+use crate::groups::text;
+
+/// Maximum number of partitions in all sessions of a listener. Further clients get no session.
+pub(crate) const PARTITIONS_MAX: usize = 250_000;
+/// The epochs of a request that opens a session, and of one that has none.
+const INITIAL_EPOCH: i32 = 0;
+const FINAL_EPOCH: i32 = -1;
+/// A longer name is not that of a topic, and is not worth caching.
+const NAME_BYTES_MAX: usize = 512;
+
+/// A partition's request, and the high watermark, last stable offset and log start last sent.
+type Cached = (FetchPartition, Option<[i64; 3]>);
+
+struct Session {
+    next_epoch: i32,
+    uses_ids: bool,
+    /// A topic has either a name or an id.
+    topics: BTreeMap<(TopicName, Uuid), BTreeMap<i32, Cached>>,
+    /// Has a permit for each partition.
+    room: OwnedSemaphorePermit,
+}
+
+/// The session of one connection.
+pub(crate) struct FetchSession {
+    room: Arc<Semaphore>,
+    /// The id of the current or the last session.
+    id: i32,
+    current: Option<Session>,
+}
+
+impl FetchSession {
+    pub(crate) fn new(room: &Arc<Semaphore>) -> Self {
+        Self { room: Arc::clone(room), id: 0, current: None }
+    }
+
+    /// Applies a request to the session, and makes it name all of the session's partitions. Returns
+    /// the session's id, or 0 for a request without one.
+    pub(super) fn begin(
+        &mut self,
+        request: &mut FetchRequest,
+        version: i16,
+    ) -> Result<i32, ResponseError> {
+        let (epoch, uses_ids) = (request.session_epoch, version >= IDS_SINCE);
+        let is_own = request.session_id == self.id;
+        if epoch == FINAL_EPOCH {
+            self.current.take_if(|_| is_own);
+            return Ok(0);
+        }
+        if epoch == INITIAL_EPOCH {
+            self.id = self.id.checked_add(1).unwrap_or(1);
+            let room = Arc::clone(&self.room).try_acquire_many_owned(0).ok();
+            let topics = BTreeMap::new();
+            self.current = room.map(|room| Session { next_epoch: epoch, uses_ids, topics, room });
+        } else if !is_own {
+            return Err(ResponseError::FetchSessionIdNotFound);
+        }
+        let session = self.current.as_mut().ok_or(ResponseError::FetchSessionIdNotFound)?;
+        if epoch != session.next_epoch {
+            return Err(ResponseError::InvalidFetchSessionEpoch);
+        }
+        if uses_ids != session.uses_ids {
+            return Err(ResponseError::FetchSessionTopicIdError);
+        }
+        session.next_epoch = epoch.checked_add(1).unwrap_or(1);
+        if session.update(request, &self.room).is_none() {
+            self.current = None;
+            return if epoch == INITIAL_EPOCH {
+                Ok(0)
+            } else {
+                Err(ResponseError::FetchSessionIdNotFound)
+            };
+        }
+        if epoch != INITIAL_EPOCH {
+            let topics = session.topics.iter().map(|((name, id), partitions)| {
+                let partitions = partitions.values().map(|(requested, _)| requested.clone());
+                let topic = FetchTopic::default().with_topic(name.clone()).with_topic_id(*id);
+                topic.with_partitions(partitions.collect())
+            });
+            request.topics = topics.collect();
+        }
+        Ok(self.id)
+    }
+
+    /// Removes the partitions that have not changed from a response of the session.
+    pub(super) fn finish(&mut self, response: &mut FetchResult) {
+        let Some(session) = self.current.as_mut().filter(|_| response.session_id == self.id) else {
+            return;
+        };
+        response.topics.retain_mut(|topic| {
+            let Some(cached) = session.topics.get_mut(&(topic.name.clone(), topic.id)) else {
+                return true;
+            };
+            topic.partitions.retain(|part| {
+                cached.get_mut(&part.index).is_none_or(|(_, sent)| has_changed(part, sent))
+            });
+            !topic.partitions.is_empty()
+        });
+    }
+}
+
+impl Session {
+    /// Returns `None` if the cache has no room.
+    fn update(&mut self, request: &FetchRequest, room: &Arc<Semaphore>) -> Option<()> {
+        for topic in request.topics.iter().filter(|it| !it.partitions.is_empty()) {
+            // A copy, because the name would keep its whole request in memory.
+            let name = (topic.topic.len() <= NAME_BYTES_MAX).then(|| text(topic.topic.as_str()))?;
+            let cached = self.topics.entry((name.into(), topic.topic_id)).or_default();
+            for requested in &topic.partitions {
+                let requested = requested.clone().with_unknown_tagged_fields(BTreeMap::new());
+                let sent = cached.get(&requested.partition).and_then(|(_, sent)| *sent);
+                cached.insert(requested.partition, (requested, sent));
+            }
+        }
+        let forgotten = request.forgotten_topics_data.iter();
+        for topic in forgotten.filter(|_| request.session_epoch != INITIAL_EPOCH) {
+            if let Some(cached) = self.topics.get_mut(&(topic.topic.clone(), topic.topic_id)) {
+                topic.partitions.iter().for_each(|index| drop(cached.remove(index)));
+            }
+        }
+        self.topics.retain(|_, cached| !cached.is_empty());
+        let (count, held) =
+            (self.topics.values().map(BTreeMap::len).sum(), self.room.num_permits());
+        if held > count {
+            drop(self.room.split(held - count));
+        } else if held < count {
+            let more = u32::try_from(count - held).ok()?;
+            self.room.merge(Arc::clone(room).try_acquire_many_owned(more).ok()?);
+        }
+        Some(())
+    }
+}
+
+/// Whether the client needs this partition's result, which is then recorded as `sent`.
+fn has_changed(part: &PartitionResult, sent: &mut Option<[i64; 3]>) -> bool {
+    let is_plain = part.error == 0 && part.preferred_replica.is_none();
+    let offsets = is_plain.then_some([part.high_watermark, part.last_stable, part.log_start]);
+    std::mem::replace(sent, offsets) != offsets || !is_plain || !part.batches.is_empty()
+}

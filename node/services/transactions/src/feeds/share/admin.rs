@@ -1,0 +1,345 @@
+//! Creates, resets, describes and deletes the feeds and queues of share groups.
+//!
+//! Queues are created before their feed and deleted after it. Every step can be repeated, and the
+//! names alone tell to which group and topic an object belongs, so an interruption leaves nothing
+//! that a repetition would miss.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use kontiki_log::subscriptions::{NewSubscription, PatternSyntax};
+use kontiki_queues::{Create, QueueSettings};
+use kontiki_shards::{Error, Kind, boxed, is_ready_leader};
+use kontiki_state::catalog::{Catalog, Feed, SharePartition, Start, Subscription, Topic};
+use kontiki_state::group::TopicPartition;
+use kontiki_state::queue::HORIZON_MS_MAX;
+use kontiki_state::settings::UNLIMITED;
+use kontiki_storage::id::{ShardId, TopicId};
+use kontiki_topics::Locator;
+
+use super::{Settings, names, records};
+use crate::feeds::Feeds;
+
+/// Maximum number of partitions that a node creates, or that a request handles, at the same time.
+pub(crate) const CREATING_MAX: usize = 16;
+/// The interval at which the objects of deleted topics are deleted.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
+/// The settings of a partition's queue that no config changes. The rest of a backlog stays in the
+/// topic. Any record fits, because one that did not would stop its partition.
+const QUEUE_SETTINGS: [(&str, &str); 5] = [
+    ("length_max", "50000"),
+    ("bytes_max", "134217728"),
+    ("message_bytes_max", "64MiB"),
+    ("attempts_counted", "acquired"),
+    ("backoff_base_ms", "0"),
+];
+/// Failed records are kept as long as Kafka keeps a topic's by default: 7 days.
+const FAILED_SETTINGS: [(&str, &str); 2] =
+    [("retention_ms", "604800000"), ("message_bytes_max", "64MiB")];
+
+type SettingMap = BTreeMap<String, String>;
+
+/// A share group's progress in one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Progress {
+    /// The topic's name.
+    pub topic: String,
+    /// The topic's id and the partition's number.
+    pub at: TopicPartition,
+    /// The queue with the first of the waiting records.
+    pub queue: String,
+    /// The queue with the topic's failed records.
+    pub failed_queue: String,
+    /// The offset of the oldest record that is neither acknowledged nor failed.
+    pub start: u64,
+    /// The partition's last stable offset, or `start` if that is higher.
+    pub end: u64,
+    /// The number of records that are neither acknowledged nor failed.
+    pub waiting: u64,
+    /// The time at which the oldest of them was copied, in milliseconds since 1970.
+    pub oldest_ms: Option<i64>,
+}
+
+/// The objects of one partition, as they should be.
+pub(super) struct Plan {
+    pub(super) topic: String,
+    /// The name of the feed and of the queue.
+    pub(super) name: String,
+    pub(super) settings: Settings,
+    failed_queue: String,
+    retention_ms: i64,
+}
+
+impl Plan {
+    fn new(catalog: &Catalog, group: &str, at: TopicPartition) -> Result<Self, Error> {
+        let topic = source(catalog, at.topic);
+        let topic = topic.ok_or_else(|| Error::unknown_topic(&format!("id {}", at.topic.0)))?;
+        if at.partition as usize >= topic.partitions.len() {
+            return Err(Error::unknown_partition(
+                &topic.name,
+                at.partition,
+                topic.partitions.len(),
+            ));
+        }
+        let retention = topic.settings();
+        Ok(Self {
+            topic: topic.name.clone(),
+            name: names::of_partition(group, topic, at.partition),
+            settings: Settings::of(catalog, group),
+            failed_queue: names::of_failed(group, topic),
+            // The copies of a stopped group must not outlive their records for ever.
+            retention_ms: match retention.retention_ms {
+                ms if ms == UNLIMITED || !retention.cleanup_policy.deletes() => UNLIMITED,
+                ms => ms.clamp(1, HORIZON_MS_MAX),
+            },
+        })
+    }
+
+    /// Returns the queue's settings that follow the configs of the group and the topic.
+    fn derived(&self) -> SettingMap {
+        let Settings { delivery_limit, locks_max, .. } = self.settings;
+        let values = [delivery_limit.into(), locks_max.into(), self.retention_ms];
+        let names = ["attempts_max", "in_flight_max", "retention_ms"].map(str::to_owned);
+        names.into_iter().zip(values.map(|it: i64| it.to_string())).collect()
+    }
+
+    fn is_current(&self, queue: &QueueSettings) -> bool {
+        (queue.attempts_max, queue.in_flight_max, queue.retention_ms)
+            == (self.settings.delivery_limit, self.settings.locks_max, self.retention_ms)
+    }
+
+    /// Returns the id of the queue, if all objects exist and are current.
+    fn find(&self, catalog: &Catalog) -> Option<TopicId> {
+        catalog.subscription_named(&self.name).and(catalog.topic_named(&self.failed_queue))?;
+        let row = catalog.topic_named(&self.name)?;
+        self.is_current(row.queue.as_ref()?).then_some(row.topic)
+    }
+}
+
+fn source(catalog: &Catalog, id: TopicId) -> Option<&Topic> {
+    catalog.topic(id).filter(|it| it.is_active() && it.queue.is_none())
+}
+
+fn feeds<'a>(catalog: &'a Catalog, prefix: &'a str) -> impl Iterator<Item = &'a Subscription> {
+    let named =
+        catalog.subscriptions_after(prefix).take_while(move |it| it.name.starts_with(prefix));
+    named.filter(|row| row.share().is_some())
+}
+
+/// Returns the names of the feeds, and those of the queues, that have the prefix and are selected.
+fn objects(catalog: &Catalog, prefix: &str, selects: impl Fn(&str) -> bool) -> [Vec<String>; 2] {
+    let queues = catalog.active_topics_after(prefix).take_while(|it| it.name.starts_with(prefix));
+    let queues = queues.filter(|it| it.queue.is_some()).map(|it| it.name.clone());
+    let feeds = feeds(catalog, prefix).map(|it| it.name.clone());
+    [feeds.filter(|it| selects(it)).collect(), queues.filter(|it| selects(it)).collect()]
+}
+
+fn setting_map(pairs: &[(&str, &str)]) -> SettingMap {
+    pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
+
+fn ignore<T>(kind: Kind, result: Result<T, Error>) -> Result<(), Error> {
+    result.map(drop).or_else(|error| if error.kind == kind { Ok(()) } else { Err(error) })
+}
+
+impl Feeds {
+    /// Returns the effective configs of a share group.
+    #[must_use]
+    pub fn share_settings(&self, group: &str) -> Settings {
+        self.node.catalog.read(|catalog| Settings::of(catalog, group))
+    }
+
+    /// Whether this node's catalog has a feed or queue of a share group with this name.
+    #[must_use]
+    pub fn has_shares(&self, group: &str) -> bool {
+        let prefix = names::group_prefix(group);
+        self.node.catalog.read(|catalog| {
+            let queue = catalog.active_topics_after(&prefix).next();
+            queue.is_some_and(|it| it.name.starts_with(&prefix))
+                || feeds(catalog, &prefix).next().is_some()
+        })
+    }
+
+    /// Creates what a partition lacks. Returns its plan, and the id of its queue.
+    pub(super) async fn prepare_share(
+        &self,
+        group: &str,
+        at: TopicPartition,
+    ) -> Result<(Plan, TopicId), Error> {
+        let find =
+            |catalog: &Catalog| Plan::new(catalog, group, at).map(|it| (it.find(catalog), it));
+        if let (Some(queue), plan) = self.node.catalog.look_up(find)? {
+            return Ok((plan, queue));
+        }
+        let _permit = self.creating.acquire().await.expect("the semaphore is never closed");
+        self.node.ensure_current_catalog(self.node.default_deadline()).await?;
+        if let (None, plan) = self.node.catalog.look_up(find)? {
+            self.transactions.groups.ensure_share(group).await?;
+            ignore(Kind::Exists, Box::pin(self.create_share(group, at, &plan, None)).await)?;
+            self.node.catalog_barrier(self.node.default_deadline()).await?;
+        }
+        let (queue, plan) = self.node.catalog.look_up(find)?;
+        Ok((plan, queue.ok_or_else(Error::not_ready)?))
+    }
+
+    async fn create_share(
+        &self,
+        group: &str,
+        at: TopicPartition,
+        plan: &Plan,
+        start_offset: Option<u64>,
+    ) -> Result<(), Error> {
+        let mut settings = setting_map(&QUEUE_SETTINGS);
+        settings.extend(plan.derived());
+        settings.insert("dead_letter".to_owned(), plan.failed_queue.clone());
+        let failed = (&plan.failed_queue, setting_map(&FAILED_SETTINGS));
+        for (name, settings) in [failed, (&plan.name, settings)] {
+            if self.queues.queue(name).is_err() {
+                let queue = name.clone();
+                let create = Create { queue, settings, validate_only: false, if_not_exists: false };
+                let created = self.queues.create_queue(create, Locator::ClientLocal, |_| Ok(()));
+                ignore(Kind::Exists, Box::pin(created).await)?;
+            }
+        }
+        if self.queues.queue(&plan.name).is_ok_and(|(_, queue)| !plan.is_current(&queue)) {
+            let set = plan.derived();
+            Box::pin(self.queues.alter_queue(&plan.name, set, Vec::new(), false, |_, _| Ok(())))
+                .await?;
+        }
+        let start = self.node.catalog.read(|catalog| {
+            let topic = source(catalog, at.topic)?;
+            let id = topic.partitions.get(at.partition as usize)?.partition;
+            // The group expects all records of a partition that was added while it read the topic.
+            let prefix = names::topic_prefix(group, topic);
+            let is_added = feeds(catalog, &prefix).any(|it| it.next_partition <= id);
+            (is_added || start_offset.is_some()).then_some(Start::Earliest)
+        });
+        let subscription = NewSubscription {
+            name: plan.name.clone(),
+            pattern: plan.topic.clone(),
+            syntax: PatternSyntax::Amqp,
+            filter: None,
+            start: start.unwrap_or_else(|| plan.settings.reset.start(self.node.time_ms())),
+            if_not_exists: false,
+        };
+        let (queue, share) = (plan.name.clone(), SharePartition { group: group.to_owned(), at });
+        let feed =
+            Feed { queue, start_offset, is_exact: true, share: Some(share), ..Feed::default() };
+        self.create_subscription(subscription, feed).await
+    }
+
+    /// Makes a group without members start again at `offset`. Its failed records stay.
+    ///
+    /// # Errors
+    /// The partition does not exist, or a shard is unavailable. The group may then have no position
+    /// in the partition.
+    #[boxed]
+    pub async fn reset_share(
+        &self,
+        group: &str,
+        at: TopicPartition,
+        offset: u64,
+    ) -> Result<(), Error> {
+        let plan = self.node.catalog.look_up(|catalog| Plan::new(catalog, group, at))?;
+        let _permit = self.creating.acquire().await.expect("the semaphore is never closed");
+        self.delete_objects([vec![plan.name.clone()], vec![plan.name.clone()]]).await?;
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        self.create_share(group, at, &plan, Some(offset)).await
+    }
+
+    /// Deletes the positions and the failed records of a group without members, in one topic or in
+    /// all. Returns whether it had any.
+    ///
+    /// # Errors
+    /// The catalog or a shard is unavailable.
+    #[boxed]
+    pub async fn delete_shares(&self, group: &str, topic: Option<TopicId>) -> Result<bool, Error> {
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
+        let selects = |name: &str| topic.is_none() || names::topic_of(name) == topic;
+        let found = self.node.catalog.read(|it| objects(it, &names::group_prefix(group), selects));
+        let has_any = found.iter().any(|names| !names.is_empty());
+        self.delete_objects(found).await.map(|()| has_any)
+    }
+
+    async fn delete_objects(&self, [feeds, queues]: [Vec<String>; 2]) -> Result<(), Error> {
+        let delete_feed = |name: String| async move {
+            ignore(Kind::NotFound, self.log.delete_subscription(&name).await)
+        };
+        stream::iter(feeds).map(Ok).try_for_each_concurrent(CREATING_MAX, delete_feed).await?;
+        let delete_queue = |name: String| async move {
+            ignore(Kind::NotFound, self.queues.delete_queue(&name).await)
+        };
+        stream::iter(queues).map(Ok).try_for_each_concurrent(CREATING_MAX, delete_queue).await
+    }
+
+    /// Returns a group's progress in the partitions in which it has a position, sorted by topic and
+    /// partition. `selects` chooses them by the topic's name and the partition's number.
+    ///
+    /// # Errors
+    /// The catalog or a shard is unavailable.
+    #[boxed]
+    pub async fn share_progress(
+        &self,
+        group: &str,
+        selects: &(dyn Fn(&str, u32) -> bool + Sync),
+    ) -> Result<Vec<Progress>, Error> {
+        self.node.ensure_current_catalog(self.node.default_deadline()).await?;
+        let rows: Vec<(Subscription, TopicPartition, Plan)> = self.node.catalog.read(|catalog| {
+            let planned = |row: &Subscription| {
+                let at = row.share().filter(|it| selects(&row.pattern, it.at.partition))?.at;
+                Some((row.clone(), at, Plan::new(catalog, group, at).ok()?))
+            };
+            feeds(catalog, &names::group_prefix(group)).filter_map(planned).collect()
+        });
+        let each = rows.into_iter().map(|(row, at, plan)| self.progress_of(row, at, plan));
+        let each = Vec::from_iter(each);
+        let mut all: Vec<Progress> =
+            stream::iter(each).buffered(CREATING_MAX).try_collect().await?;
+        all.sort_by(|a, b| (&a.topic, a.at).cmp(&(&b.topic, b.at)));
+        Ok(all)
+    }
+
+    #[boxed]
+    async fn progress_of(
+        &self,
+        row: Subscription,
+        at: TopicPartition,
+        plan: Plan,
+    ) -> Result<Progress, Error> {
+        // The feed is read before the queue, so that a record between them is counted.
+        let lag = self.log.subscription_lag(&row, self.node.default_deadline()).await.pop();
+        let lag = lag.ok_or_else(|| Error::unknown_topic(&plan.topic))?;
+        let (position, end) = lag.outcome?;
+        let Plan { topic, name: queue, failed_queue, .. } = plan;
+        let (first, counts) =
+            tokio::try_join!(self.queues.peek(&queue, 0, 1), self.queues.describe_queue(&queue))?;
+        let first = first.messages.first();
+        let first = first.and_then(|(it, _)| records::offset_of(it, &topic, at.partition));
+        let start = first.unwrap_or(position);
+        let waiting = lag.records + counts.available + counts.leased + counts.scheduled;
+        let (end, oldest_ms) = (end.max(start), counts.oldest_ms);
+        Ok(Progress { topic, at, queue, failed_queue, start, end, waiting, oldest_ms })
+    }
+}
+
+/// Deletes the feeds and queues of deleted topics, on the catalog's leader. Never returns.
+pub(crate) async fn clean_up(service: &Arc<Feeds>) {
+    let node = &service.node;
+    loop {
+        tokio::time::sleep(CLEANUP_INTERVAL).await;
+        if !node.raft.shard(ShardId::CATALOG).is_some_and(|it| is_ready_leader(&it)) {
+            continue;
+        }
+        let found = node.catalog.read(|catalog| {
+            let is_deleted = |id| !catalog.is_restoring() && source(catalog, id).is_none();
+            objects(catalog, SharePartition::PREFIX, |it| {
+                names::topic_of(it).is_some_and(is_deleted)
+            })
+        });
+        if let Err(error) = Box::pin(service.delete_objects(found)).await {
+            tracing::debug!(%error, "failed to delete the share partitions of deleted topics");
+        }
+    }
+}
