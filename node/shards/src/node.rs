@@ -165,7 +165,6 @@ impl Node {
             probe: start.probe,
             metrics: raft_metrics.clone(),
         })?;
-        let payloads = raft.payloads();
         let supervisor = Supervisor::default();
         let routing = route::Start {
             raft: raft.clone(),
@@ -179,12 +178,12 @@ impl Node {
         let reads_waiting = Gauge::default();
         let started = Self {
             id: node,
+            payloads: raft.payloads(),
             raft,
             catalog,
             leases: LeaseTable::new(),
             hub,
             router: Router::new(routing, supervisor.clone()),
-            payloads,
             writes: Budget::new(options.produce.in_flight_bytes_max),
             reads: ReadLimits::new(&options.fetch, reads_waiting.clone(), &memory),
             memory,
