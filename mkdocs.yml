@@ -68,6 +68,8 @@ nav:
       - applications/tracking.md
       - applications/tracing.md
       - applications/webhooks.md
+      - guides/stream-processing.md
+      - guides/past-state.md
       - Clients:
           - clients/python.md
           - clients/rust.md
