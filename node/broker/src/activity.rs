@@ -8,6 +8,7 @@
 //! * `progress`: for how long groups have not advanced
 //! * `sample`: the reports of all nodes at one point in time
 //! * `sampler`: takes samples, but only while clients request statistics
+//! * `shares`: the lag of share groups
 //!
 //! Memory: about 400 bytes per topic, queue, subscription and group, and 24 bytes per committed
 //! offset, while sampling runs.
@@ -20,6 +21,7 @@ mod missed;
 mod progress;
 mod sample;
 mod sampler;
+mod shares;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, PoisonError};
@@ -337,6 +339,8 @@ impl Activity {
         for one in &mut activity.subscriptions {
             one.delay = progress.observe_subscription(one, now.at);
         }
+        drop(progress);
+        shares::add_lag(services, &mut activity, now.at, &flows);
         activity
     }
 }

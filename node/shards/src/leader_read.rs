@@ -66,12 +66,18 @@ impl ReadContext<'_> {
                 return self.check_corruption(found).await;
             }
         }
+        self.barrier().await?;
+        let found = self.read_rows(&read_rows);
+        self.check_corruption(found).await
+    }
+
+    /// Waits until this leader has applied all that is committed. With a slow disk, it can be behind
+    /// a follower from which a client has read.
+    pub async fn barrier(&self) -> Result<(), Error> {
         let shard = self.replica.id();
         let barrier = tokio::time::timeout_at(self.deadline, self.replica.read_barrier()).await;
         let timed_out = |_| Error::leader_timeout(&format!("shard {shard}"));
-        barrier.map_err(timed_out)?.map_err(|error| Error::read(shard, &error))?;
-        let found = self.read_rows(&read_rows);
-        self.check_corruption(found).await
+        barrier.map_err(timed_out)?.map(drop).map_err(|error| Error::read(shard, &error))
     }
 
     /// Confirms that this replica is still the leader in `term`, so that the in-memory state of

@@ -10,6 +10,7 @@
 //! | `record` | the encoding of the workload's records |
 //! | `topics` | creates the topics |
 //! | `writer`, `pipeline`, `reader` | the clients that run during faults |
+//! | `share` | the members of a share group |
 //! | `outliving` | producers that keep running during a restore |
 //! | `verify` | the final reads, after the faults have ended |
 
@@ -21,6 +22,7 @@ mod pipeline;
 mod producer;
 mod reader;
 mod record;
+mod share;
 mod topics;
 mod verify;
 mod writer;
@@ -55,6 +57,8 @@ pub async fn run(environment: Environment, has_steady_writer: bool) -> Result<()
         pipeline::run_with_new_ids(actor.child(4), new_id).boxed_local(),
         reader::run_kafka(actor.child(5)).boxed_local(),
         reader::run_native(actor.child(6)).boxed_local(),
+        share::run(actor.child(8)).boxed_local(),
+        share::run(actor.child(9)).boxed_local(),
     ];
     let mut clients = FuturesUnordered::from_iter(clients);
     if has_steady_writer {

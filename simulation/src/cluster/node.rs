@@ -288,7 +288,7 @@ impl Node {
             peer_address: self.addresses.advertised(self.id),
             client_address: format!("{}:{CLIENT_PORT}", host(self.id)),
             listeners: kafka.into_iter().collect(),
-            rack: None,
+            rack: self.params.has_kafka_clients().then(|| host(self.id)),
             labels: BTreeMap::new(),
             features: FeatureRange::THIS_RELEASE,
         }
@@ -314,7 +314,9 @@ async fn serve_amqp(
 async fn serve_kafka(host: String, broker: Broker, trace: Trace) {
     let incoming = listen(&host, KAFKA_PORT, trace).await;
     let mut incoming = std::pin::pin!(incoming.expect("only this process listens on its host"));
-    let gateway = kontiki_kafka::Gateway::new(broker, &kontiki_kafka::Options::default(), None);
+    let options =
+        kontiki_kafka::Options { fetch_from_followers: true, ..kontiki_kafka::Options::default() };
+    let gateway = kontiki_kafka::Gateway::new(broker, &options, None);
     while let Some(accepted) = incoming.next().await {
         if let Ok(stream) = accepted {
             let (gateway, peer) = (Arc::clone(&gateway), PeerInfo::default());

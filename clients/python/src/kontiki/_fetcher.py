@@ -137,7 +137,10 @@ class Fetcher:
         with self.lock:
             repeated = [k for k in keys if self.returned.get(k, -1) >= self._committed.get(k, 0)]
         if repeated:
-            text = "group %r will repeat uncommitted records of %d partitions, such as %r"
+            text = (
+                "group %r will repeat uncommitted records of %d partitions, such as %r, "
+                "unless a unit of work has committed them"
+            )
             logger.warning(text, self.group, len(repeated), min(repeated))
 
     def assign(self, offsets: Mapping[Partition, int | None]) -> None:

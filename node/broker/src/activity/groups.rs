@@ -79,7 +79,7 @@ impl GroupActivity {
     }
 }
 
-fn total(topics: &[TopicLag]) -> Option<u64> {
+pub(super) fn total(topics: &[TopicLag]) -> Option<u64> {
     if topics.is_empty() { None } else { topics.iter().map(|one| one.lag).sum() }
 }
 

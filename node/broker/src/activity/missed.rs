@@ -93,8 +93,11 @@ mod tests {
     const READS: Option<bool> = Some(false);
     const HAS_LEFT: Option<bool> = Some(true);
 
+    /// The committed offset, and the end of the expired records.
+    type Seen = Option<(Option<u64>, u64)>;
+
     /// Returns a function that observes one partition, and returns the new and all missed records.
-    fn observer() -> impl FnMut(u32, Option<bool>, Option<(Option<u64>, u64)>) -> (u64, u64) {
+    fn observer() -> impl FnMut(u32, Option<bool>, Seen) -> (u64, u64) {
         let (mut all, start) = (MissedRecords::default(), Instant::now());
         move |periods, is_former, gap| {
             let gaps = Vec::from_iter(gap.map(|(offset, end)| Gap { partition: 0, offset, end }));

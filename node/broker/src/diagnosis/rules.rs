@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kontiki_queues::BreakerState;
 use kontiki_shards::discards::Reason;
+use kontiki_state::catalog::SharePartition;
 use kontiki_transactions::State;
 use kontiki_transactions::admin::TransactionInfo;
 
@@ -112,6 +113,10 @@ fn delivery(queue: &QueueActivity, stats: &QueueStats) -> Option<Symptom> {
     }
     // Operators receive and release the messages of these queues to look at them.
     if queue.is_retry || queue.is_dead_letter && stats.consumers == 0 {
+        return None;
+    }
+    // The finding is that of the share group.
+    if queue.queue.starts_with(SharePartition::PREFIX) {
         return None;
     }
     if let Some(found) = failure(queue, available + leased + stats.scheduled) {

@@ -12,10 +12,11 @@ use kontiki_groups::offsets::{Lag, Offset, Position};
 use kontiki_queues::Recipient;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind as ErrorKind, Routing, boxed};
+use kontiki_state::catalog::Catalog;
 use kontiki_state::group::CommittedOffset;
 use kontiki_storage::id::TopicId;
 use kontiki_transactions::feeds::share::{
-    Acknowledgement, Acquired, Consumer, Fetch, Progress, Settings,
+    Acknowledgement, Acquired, Consumer, Fetch, Progress, QueueNames, Settings,
 };
 
 use crate::counters::Verb;
@@ -29,6 +30,14 @@ impl Session {
     #[must_use]
     pub fn share_settings(&self, group: &str) -> Settings {
         self.services.feeds.share_settings(group)
+    }
+
+    /// Returns the names of a share group's queues for a partition, if the client may see its topic.
+    #[must_use]
+    pub fn share_queues(&self, group: &str, topic: &str, partition: u32) -> Option<QueueNames> {
+        let names =
+            |catalog: &Catalog| Some(QueueNames::of(group, catalog.topic_named(topic)?, partition));
+        self.services.node.catalog.read(names).filter(|_| self.caller.may_see(Kind::Topic, topic))
     }
 
     /// Checks that the client may be a member of a share group.

@@ -92,6 +92,14 @@ pub enum KafkaCall {
         /// The client that reads.
         reader: Reader,
     },
+    /// Leases committed records for the share group. The response is
+    /// [`KafkaRead`](super::OpResponse::KafkaRead).
+    ShareFetch(PartitionName),
+    /// Accepts the leased records at these offsets.
+    ShareAccept(PartitionName, Vec<u64>),
+    /// Waits for a limited time until the share group has no lag, after all faults and writes have
+    /// ended.
+    ShareDrain,
 }
 
 impl KafkaCall {
@@ -106,8 +114,12 @@ impl KafkaCall {
             Self::Abort(_) => "kafka-abort",
             Self::FetchOffsets(_) | Self::FinalOffsets(_) => "kafka-fetch-offsets",
             Self::Read { reader: Reader::Kafka, .. } => "kafka-read",
+            Self::Read { reader: Reader::Replica, .. } => "kafka-replica-read",
             Self::Read { reader: Reader::Native, .. } => "kafka-native-read",
             Self::FinalRead { .. } => "kafka-final-read",
+            Self::ShareFetch(_) => "kafka-share-fetch",
+            Self::ShareAccept(..) => "kafka-share-accept",
+            Self::ShareDrain => "kafka-share-drain",
         }
     }
 }
@@ -117,6 +129,8 @@ impl KafkaCall {
 pub enum Reader {
     /// A Kafka consumer, which drops aborted records itself.
     Kafka,
+    /// A Kafka consumer that fetches from the replica in its rack, at offsets that it has reached.
+    Replica,
     /// The Rust client, for which the node drops them.
     Native,
 }

@@ -31,6 +31,8 @@ pub(crate) enum Target {
     Leader(PartitionName),
     GroupCoordinator(String),
     TransactionCoordinator(String),
+    /// The node with this address.
+    Node(String),
 }
 
 pub(crate) struct Client {
@@ -101,6 +103,31 @@ impl Client {
         }
     }
 
+    /// Sends a request once.
+    pub(crate) async fn call_once<R: Request>(
+        &mut self,
+        target: &Target,
+        version: i16,
+        request: &R,
+        code_of: impl Fn(&R::Response) -> i16,
+    ) -> Result<R::Response, Failure> {
+        let address = Box::pin(self.route(target)).await;
+        let address = address.map_err(|error| Failure::Rejected(error.to_string()))?;
+        let failure = match self.send(&address, version, request).await {
+            Ok(response) => match ResponseError::try_from_code(code_of(&response)) {
+                None => return Ok(response),
+                Some(error) => Failure::Rejected(format!("{address}: {error:?}")),
+            },
+            Err(error) => Failure::Unknown(format!("{address}: {error}")),
+        };
+        self.routes.remove(target);
+        Err(failure)
+    }
+
+    pub(crate) fn any_node(&mut self) -> String {
+        self.nodes.choose(&mut self.actor.rng).expect("there are nodes").clone()
+    }
+
     /// Returns the target's address, from the cache or from a random node.
     async fn route(&mut self, target: &Target) -> io::Result<String> {
         if let Some(address) = self.routes.get(target) {
@@ -113,6 +140,7 @@ impl Client {
         let node = String::clone(untried.choose(&mut self.actor.rng).expect("there are nodes"));
         self.failed.insert(node.clone());
         let address = match target {
+            Target::Node(address) => address.clone(),
             Target::Leader(at) => self.find_leader(&node, at).await?,
             Target::GroupCoordinator(key) => self.find_coordinator(&node, 0, key).await?,
             Target::TransactionCoordinator(key) => self.find_coordinator(&node, 1, key).await?,

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{FetchRequest, GroupId, OffsetFetchRequest, TopicName};
+use kafka_protocol::messages::{
+    FetchRequest, FetchResponse, GroupId, OffsetFetchRequest, TopicName,
+};
 use kontiki_checks::history::kafka::{INPUT, KafkaCall, KafkaRead, Reader};
 use kontiki_checks::history::{GroupResponse, OpResponse, PartitionName};
 use kontiki_records::{Batches, Limits};
@@ -30,9 +32,10 @@ pub(crate) async fn read(
     at: &PartitionName,
     from: u64,
     max_bytes: i32,
+    reader: Reader,
 ) -> Result<KafkaRead, Failure> {
-    let op = client.actor.invoke(KafkaCall::Read { at: at.clone(), from, reader: Reader::Kafka });
-    let result = Box::pin(fetch(client, at, from, max_bytes)).await;
+    let op = client.actor.invoke(KafkaCall::Read { at: at.clone(), from, reader });
+    let result = Box::pin(fetch(client, at, from, max_bytes, reader)).await;
     op.complete(result, |read| OpResponse::KafkaRead(read.clone()))
 }
 
@@ -42,6 +45,7 @@ pub(crate) async fn fetch(
     at: &PartitionName,
     from: u64,
     max_bytes: i32,
+    reader: Reader,
 ) -> Result<KafkaRead, Failure> {
     let partition = FetchPartition::default()
         .with_partition(at.partition.cast_signed())
@@ -56,12 +60,18 @@ pub(crate) async fn fetch(
         .with_max_bytes(max_bytes)
         .with_isolation_level(READ_COMMITTED)
         .with_topics(vec![topic]);
-    let target = Target::Leader(at.clone());
-    let fetching = client.call(&target, FETCH_VERSION, &request, |it| match it.error_code {
+    let code_of = |it: &FetchResponse| match it.error_code {
         0 => it.responses[0].partitions[0].error_code,
         code => code,
-    });
-    let response = fetching.await?;
+    };
+    let response = if reader == Reader::Replica {
+        let node = client.any_node();
+        // Each node's rack is its host name.
+        let request = request.with_rack_id(text(node.split(':').next().unwrap_or_default()));
+        client.call_once(&Target::Node(node), FETCH_VERSION, &request, code_of).await?
+    } else {
+        client.call(&Target::Leader(at.clone()), FETCH_VERSION, &request, code_of).await?
+    };
     let data = &response.responses[0].partitions[0];
     let aborted = data.aborted_transactions.iter().flatten();
     let aborted: Vec<_> = aborted.map(|it| (it.producer_id.0, it.first_offset)).collect();
@@ -71,7 +81,7 @@ pub(crate) async fn fetch(
 
 /// Decodes the committed records from offset `from` on. `aborted` has the producer id and first
 /// offset of each aborted transaction; some clients rely on its order, and so does this one.
-fn drop_aborted(batches: Bytes, aborted: &[(i64, i64)], from: u64) -> KafkaRead {
+pub(crate) fn drop_aborted(batches: Bytes, aborted: &[(i64, i64)], from: u64) -> KafkaRead {
     let (mut upcoming, mut aborting) = (aborted.iter().peekable(), BTreeSet::new());
     let mut read = KafkaRead { next: from, ..KafkaRead::default() };
     for batch in Batches::with_cut_end(batches, Limits::default()) {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_checks::history::kafka::{KafkaCall, KafkaRecord, KafkaTopic};
+use kontiki_checks::history::kafka::{Reader, KafkaCall, KafkaRecord, KafkaTopic};
 use rand::Rng as _;
 use tokio::time::timeout;
 
@@ -94,7 +94,7 @@ impl Worker {
         };
         let (mut after, mut batches) = (Vec::new(), BTreeMap::<u32, Vec<KafkaRecord>>::new());
         for (at, from) in &before {
-            let read = consumer::read(consumer, at, *from, max_bytes).await?;
+            let read = consumer::read(consumer, at, *from, max_bytes, Reader::Kafka).await?;
             for (offset, input) in read.records {
                 let key = input.map_or(0, |input| input.key);
                 let source = Some((at.partition, offset));

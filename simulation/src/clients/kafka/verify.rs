@@ -17,7 +17,7 @@ use crate::clients::kafka::client::Client;
 use crate::clients::kafka::consumer::{self, Positions};
 use crate::clients::kafka::pipeline::{Progress, Worker};
 use crate::clients::kafka::producer::{Producer, Variant};
-use crate::clients::kafka::{reader, writer};
+use crate::clients::kafka::{reader, share, writer};
 
 /// Time limit for all open transactions to end.
 const STABLE_WITHIN: Duration = Duration::from_secs(25);
@@ -53,6 +53,7 @@ pub(crate) async fn run(mut actor: Actor) -> Result<(), String> {
         read_topic(&mut client, output, complete_by).await;
     }
     read_topic(&mut client, TABLE, complete_by).await;
+    Box::pin(share::drain(actor)).await;
     Ok(())
 }
 
@@ -140,7 +141,7 @@ async fn scan(client: &mut Client, at: &PartitionName) -> Result<KafkaRead, Fail
     let mut all = KafkaRead::default();
     loop {
         let from = all.next;
-        append(&mut all, consumer::fetch(client, at, from, FETCH_BYTES).await?);
+        append(&mut all, consumer::fetch(client, at, from, FETCH_BYTES, Reader::Kafka).await?);
         if all.next == from {
             return Ok(all);
         }

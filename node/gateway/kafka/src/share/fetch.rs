@@ -51,7 +51,10 @@ impl Api for ShareFetch {
         let mut parts = Parts::default();
         let opened = open(&call, &request, &mut parts);
         (response.error_code, response.error_message) = error_fields(&opened);
-        let Ok((consumer, partitions)) = opened else { return response };
+        let Ok((consumer, partitions)) = opened else {
+            tokio::time::sleep(ERROR_DELAY).await;
+            return response;
+        };
         let mut acknowledgements = Vec::new();
         for topic in &request.topics {
             for one in topic.partitions.iter().filter(|it| !it.acknowledgement_batches.is_empty()) {

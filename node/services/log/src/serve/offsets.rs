@@ -28,6 +28,10 @@ pub(super) async fn find(
 ) -> Result<ReadOutput, Error> {
     let _pin = reading.node.payloads.pin();
     let ids: Vec<u64> = queries.iter().map(|query| query.partition).collect();
+    // An end below the position of a client would make it report a truncation.
+    if queries.iter().any(|query| matches!(query.at, OffsetSpec::EpochEnd(_))) {
+        Box::pin(reading.barrier()).await?;
+    }
     let states = reading.states(&ids).await?;
     let term = reading.replica.role().term;
     let mut counter = Counter::new(cache, reading.replica);

@@ -75,10 +75,16 @@ pub(super) async fn fetch(
     let (mut watch, mut ticket) = (None, None);
     let plan = loop {
         kontiki_storage::cold::admit(reading.deadline).await;
-        let found = match followers {
+        let mut found = match followers {
             None => reading.read_confirmed(planned).await?,
-            Some(followers) => Box::pin(plan_on_follower(reading, followers, planned)).await?,
+            Some(followers) => {
+                Box::pin(followers.check(reading)).await?;
+                reading.check_corruption(reading.read_rows(planned)).await?
+            }
         };
+        if found.parts.iter().any(|part| matches!(part, PartitionPlan::OutOfRange(_))) {
+            found = Box::pin(plan_when_current(reading, followers, planned)).await?;
+        }
         let now = Instant::now();
         let enough = found.complete || found.bytes >= u64::from(fetch.min_bytes);
         let is_being_created = found.missing && now < reading.creation_deadline();
@@ -114,19 +120,18 @@ pub(super) async fn fetch(
     respond(reading, fetch, plan, options.turn).await
 }
 
-async fn plan_on_follower(
+/// Plans again once the replica has applied all that is committed, because the client may have read
+/// further on another one.
+async fn plan_when_current(
     reading: &ReadContext<'_>,
-    followers: &Followers,
+    followers: Option<&Followers>,
     planned: impl Fn(&dyn View, Space) -> StorageResult<FetchPlan>,
 ) -> Result<FetchPlan, Error> {
-    followers.check(reading).await?;
-    let found = reading.check_corruption(reading.read_rows(&planned)).await?;
-    if !found.parts.iter().any(|part| matches!(part, PartitionPlan::OutOfRange(_))) {
-        return Ok(found);
+    match followers {
+        None => reading.barrier().await?,
+        Some(followers) => followers.catch_up(reading).await?,
     }
-    // The client may have read further on the leader.
-    followers.catch_up(reading).await?;
-    reading.check_corruption(reading.read_rows(&planned)).await
+    reading.check_corruption(reading.read_rows(planned)).await
 }
 
 /// Parameters for selecting the batches of a fetch.

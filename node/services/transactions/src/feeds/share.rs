@@ -3,16 +3,20 @@
 //!
 //! * `names`: the names of these objects; `settings`: a group's configs
 //! * `admin`: creates, resets, describes and deletes the partitions of groups
+//! * `cleanup`: follows the deletion of topics and records
 //! * `consumer`: leases records for one member; `records`: restores records from their copies
 
 mod admin;
+mod cleanup;
 mod consumer;
 mod names;
 mod records;
 mod settings;
 
 pub use self::admin::Progress;
-pub(super) use self::admin::{CREATING_MAX, clean_up};
+pub(super) use self::admin::CREATING_MAX;
+pub(super) use self::cleanup::run as clean_up;
 pub use self::consumer::{Acknowledgement, Consumer, Fetch, Outcome};
+pub use self::names::QueueNames;
 pub use self::records::{Acquired, AcquiredRange};
 pub use self::settings::{OffsetReset, Settings};

@@ -15,7 +15,7 @@ pub const KAFKA_READS_COMMITTED: Check = Check {
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let view = View::of(evidence);
-    for read in &view.reads {
+    for read in view.reads.iter().chain(&view.deliveries) {
         let mut position = read.from;
         for (offset, record) in &read.result.records {
             let problem = match record {

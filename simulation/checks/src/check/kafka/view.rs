@@ -25,12 +25,21 @@ pub(super) struct Read<'a> {
     pub(super) is_final: bool,
 }
 
+impl<'a> Read<'a> {
+    fn of(op: &'a Op, at: &'a PartitionName, from: u64, is_final: bool) -> Option<Self> {
+        let (returned, OpResponse::KafkaRead(result)) = op.response()? else { return None };
+        Some(Self { op, at, from, returned, result, is_final })
+    }
+}
+
 #[derive(Default)]
 pub(super) struct View<'a> {
     pub(super) writes: BTreeMap<KafkaRecord, Write<'a>>,
     /// The commit request of each transaction that has one.
     pub(super) commits: BTreeMap<u64, &'a Op>,
     pub(super) reads: Vec<Read<'a>>,
+    /// The fetches of the share group. Unlike reads, they may skip records.
+    pub(super) deliveries: Vec<Read<'a>>,
 }
 
 impl<'a> View<'a> {
@@ -43,11 +52,16 @@ impl<'a> View<'a> {
                 KafkaCall::Commit(transaction) => {
                     view.commits.insert(*transaction, op);
                 }
-                KafkaCall::Read { at, from, .. } => view.add_read(op, at, *from, false),
-                KafkaCall::FinalRead { at, .. } => {
-                    view.add_read(op, at, 0, evidence.end.whole_at.is_some());
+                KafkaCall::Read { at, from, .. } => {
+                    view.reads.extend(Read::of(op, at, *from, false))
                 }
-                KafkaCall::Init(_)
+                KafkaCall::FinalRead { at, .. } => {
+                    view.reads.extend(Read::of(op, at, 0, evidence.end.whole_at.is_some()));
+                }
+                KafkaCall::ShareFetch(at) => view.deliveries.extend(Read::of(op, at, 0, false)),
+                KafkaCall::ShareAccept(..)
+                | KafkaCall::ShareDrain
+                | KafkaCall::Init(_)
                 | KafkaCall::CommitOffsets { .. }
                 | KafkaCall::Abort(_)
                 | KafkaCall::FetchOffsets(_)
@@ -64,12 +78,6 @@ impl<'a> View<'a> {
         };
         for (delta, record) in (0_u64..).zip(records) {
             self.writes.insert(*record, Write { op, at, offset: base.map(|base| base + delta) });
-        }
-    }
-
-    fn add_read(&mut self, op: &'a Op, at: &'a PartitionName, from: u64, is_final: bool) {
-        if let Some((returned, OpResponse::KafkaRead(result))) = op.response() {
-            self.reads.push(Read { op, at, from, returned, result, is_final });
         }
     }
 

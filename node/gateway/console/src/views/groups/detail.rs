@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kontiki_broker::access::Kind;
-use kontiki_broker::groups::coordinator::{GroupState, MemberDescription};
+use kontiki_broker::activity::VisibleActivity;
+use kontiki_broker::feeds::share::QueueNames;
+use kontiki_broker::groups::coordinator::{GroupKind, GroupState, MemberDescription};
 use kontiki_broker::groups::offsets::{Lag, Position};
 use kontiki_broker::{Error, Operation, Routing, Session};
 use serde::{Deserialize, Serialize};
@@ -43,9 +45,19 @@ struct Group {
     lag: Option<u64>,
     oldest_s: Option<u64>,
     partitions: ListPage<Partition>,
+    /// The failed records by topic; null unless this is a share group.
+    failed: Option<Vec<Failed>>,
     /// Whether the group has more partitions than `partitions` covers.
     is_truncated: bool,
     can: Can,
+}
+
+#[derive(Serialize)]
+struct Failed {
+    topic: String,
+    queue: String,
+    /// Null if the queue is hidden, or its leader did not report.
+    count: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -75,6 +87,8 @@ struct Partition {
     oldest_s: Option<u64>,
     /// The id of the member that the partition is assigned to.
     owner: Option<String>,
+    /// In a share group, the queue that has the partition's waiting records.
+    queue: Option<String>,
 }
 
 const COLUMNS: [Column<Partition>; 2] = [
@@ -117,8 +131,10 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         owners.extend(assigned.into_iter().map(|at| (at, one.member.as_str())));
     }
     let now_ms = session.time_ms();
-    let rows: Vec<Partition> =
+    let mut rows: Vec<Partition> =
         lags.into_iter().map(|lag| partition(lag, &owners, now_ms)).collect();
+    let is_share = description.kind == GroupKind::Share;
+    let failed = is_share.then(|| add_queues(session, &name, &activity, &mut rows));
     let lag: Option<u64> = rows.iter().map(|row| row.lag).sum();
     let can = |operation| session.can(operation, &name);
     json(&Group {
@@ -134,9 +150,34 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         lag: lag.filter(|_| !is_truncated && !rows.is_empty()),
         oldest_s: rows.iter().filter_map(|row| row.oldest_s).max(),
         partitions: query.select(rows.iter(), |row| &row.topic, &COLUMNS, Partition::clone)?,
+        failed,
         is_truncated,
         can: Can { reset: can(Operation::ResetOffsets), delete: can(Operation::DeleteGroup) },
     })
+}
+
+/// Names the queues of a share group's partitions, and returns its failed records.
+fn add_queues(
+    session: &Session,
+    group: &str,
+    activity: &VisibleActivity,
+    rows: &mut [Partition],
+) -> Vec<Failed> {
+    let mut failed = Vec::new();
+    for row in rows {
+        let Some(QueueNames { waiting, failed: queue }) =
+            session.share_queues(group, &row.topic, row.partition)
+        else {
+            continue;
+        };
+        row.queue = Some(waiting);
+        if failed.last().is_none_or(|last: &Failed| last.queue != queue) {
+            let found = activity.queues().find(|it| it.queue == queue);
+            let count = found.and_then(|it| it.dead_letters());
+            failed.push(Failed { topic: row.topic.clone(), queue, count });
+        }
+    }
+    failed
 }
 
 /// Returns the lag by partition, and whether more partitions follow.
@@ -158,6 +199,7 @@ fn partition(lag: Lag, owners: &BTreeMap<(String, u32), &str>, now_ms: i64) -> P
     let key = (topic, partition);
     Partition {
         owner: owners.get(&key).map(|id| shorten(id)),
+        queue: None,
         topic: key.0,
         partition,
         committed: committed.map(|one| one.offset.to_string()),

@@ -133,7 +133,12 @@ async fn plan(session: &Session, input: &Preview) -> Result<Vec<Change>, Error> 
 }
 
 async fn select(session: &Session, input: &Preview) -> Result<Vec<Selected>, Error> {
-    let positions = session.committed_offsets(&input.name, None, Routing::Forward).await?;
+    let mut positions = session.committed_offsets(&input.name, None, Routing::Forward).await?;
+    if positions.is_empty() {
+        // A share group has start offsets instead.
+        let (lags, _) = super::detail::lags(session, &input.name).await?;
+        positions.extend(lags.into_iter().map(|lag| lag.position));
+    }
     let committed = positions
         .into_iter()
         .filter_map(|one| Some(((one.topic, one.partition), one.committed?.offset)));

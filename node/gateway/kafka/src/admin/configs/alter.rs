@@ -138,6 +138,7 @@ impl ConfigAlteration<'_> {
         let (session, group) = (&call.session, ConfigResource::Group);
         let changes = self.dynamic_changes(group, &requested)?;
         dynamic::check_timeouts(session, self.name, &changes)?;
+        dynamic::check_isolation(session, self.name, &changes).await?;
         let altered = session.alter_kafka_configs(group, self.name, changes, self.validate_only);
         altered.await.map_err(|error| AdminError::of(&error, Kind::Group))
     }

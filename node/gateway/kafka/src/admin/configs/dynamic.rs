@@ -220,6 +220,28 @@ pub(super) fn check_timeouts(
     Ok(())
 }
 
+/// Refuses `read_committed` while a share group may have copies of uncommitted records.
+pub(super) async fn check_isolation(
+    session: &Session,
+    group: &str,
+    changes: &ConfigChanges,
+) -> Result<(), AdminError> {
+    let level = changes.get(share::ISOLATION_LEVEL).and_then(Option::as_deref);
+    if level != Some("read_committed") || session.share_settings(group).is_read_committed {
+        return Ok(());
+    }
+    let found = session.share_progress(group, &|_, _| true).await;
+    let found = found.map_err(|error| AdminError::of(&error, Kind::Group))?;
+    match found.iter().map(|it| it.waiting).sum() {
+        0_u64 => Ok(()),
+        waiting => Err(invalid(format!(
+            "cannot set {}=read_committed while {waiting} records are waiting: let the group \
+             process them, or delete its offsets first",
+            share::ISOLATION_LEVEL
+        ))),
+    }
+}
+
 fn unknown(name: &str) -> AdminError {
     let reason = match name.split('.').next() {
         Some("errors") => "failed records go to the group's queue kontiki.share.GROUP.*.failed",

@@ -90,9 +90,9 @@ impl FetchSession {
             let topics = session.topics.iter().map(|((name, id), partitions)| {
                 let partitions = partitions.values().map(|(requested, _)| requested.clone());
                 let topic = FetchTopic::default().with_topic(name.clone()).with_topic_id(*id);
-                topic.with_partitions(partitions.collect())
+                topic.with_partitions(rotated(partitions.collect(), epoch))
             });
-            request.topics = topics.collect();
+            request.topics = rotated(topics.collect(), epoch);
         }
         Ok(self.id)
     }
@@ -144,6 +144,15 @@ impl Session {
         }
         Some(())
     }
+}
+
+/// Lets each item come first at times, so that a small `max_bytes` starves none. The steps are
+/// irregular, because the broker also rotates.
+fn rotated<T>(mut items: Vec<T>, epoch: i32) -> Vec<T> {
+    let turn = epoch.cast_unsigned().wrapping_mul(0x9E37_79B9) >> 12;
+    let first = (turn as usize).checked_rem(items.len()).unwrap_or(0);
+    items.rotate_left(first);
+    items
 }
 
 /// Whether the client needs this partition's result, which is then recorded as `sent`.

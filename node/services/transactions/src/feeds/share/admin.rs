@@ -1,34 +1,35 @@
 //! Creates, resets, describes and deletes the feeds and queues of share groups.
 //!
-//! Queues are created before their feed and deleted after it. Every step can be repeated, and the
+//! Queues are created before their feed. Every step can be repeated, and the
 //! names alone tell to which group and topic an object belongs, so an interruption leaves nothing
 //! that a repetition would miss.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_log::subscriptions::{NewSubscription, PatternSyntax};
 use kontiki_queues::{Create, QueueSettings};
-use kontiki_shards::{Error, Kind, boxed, is_ready_leader};
-use kontiki_state::catalog::{Catalog, Feed, SharePartition, Start, Subscription, Topic};
+use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_state::catalog::{Catalog, Feed, SUBSCRIPTIONS_MAX, SharePartition, Start, Subscription, Topic};
 use kontiki_state::group::TopicPartition;
-use kontiki_state::queue::HORIZON_MS_MAX;
-use kontiki_state::settings::UNLIMITED;
-use kontiki_storage::id::{ShardId, TopicId};
+use kontiki_storage::id::TopicId;
 use kontiki_topics::Locator;
 
-use super::{Settings, names, records};
+use super::{QueueNames, Settings, names, records};
 use crate::feeds::Feeds;
 
 /// Maximum number of partitions that a node creates, or that a request handles, at the same time.
 pub(crate) const CREATING_MAX: usize = 16;
-/// The interval at which the objects of deleted topics are deleted.
-const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of partitions of all groups. Readers create them, and must not be able to use up
+/// the cluster's subscriptions.
+const PARTITIONS_MAX: usize = SUBSCRIPTIONS_MAX / 2;
+/// A reset is repeated, because a partition without a feed would start at the group's default.
+const RESET_ATTEMPTS: usize = 3;
 /// The settings of a partition's queue that no config changes. The rest of a backlog stays in the
-/// topic. Any record fits, because one that did not would stop its partition.
-const QUEUE_SETTINGS: [(&str, &str); 5] = [
+/// topic. Any size fits, because a refused record would stop its partition. A copy is kept as long
+/// as its record: see `cleanup`.
+const QUEUE_SETTINGS: [(&str, &str); 6] = [
+    ("retention_ms", "-1"),
     ("length_max", "50000"),
     ("bytes_max", "134217728"),
     ("message_bytes_max", "64MiB"),
@@ -48,10 +49,6 @@ pub struct Progress {
     pub topic: String,
     /// The topic's id and the partition's number.
     pub at: TopicPartition,
-    /// The queue with the first of the waiting records.
-    pub queue: String,
-    /// The queue with the topic's failed records.
-    pub failed_queue: String,
     /// The offset of the oldest record that is neither acknowledged nor failed.
     pub start: u64,
     /// The partition's last stable offset, or `start` if that is higher.
@@ -69,7 +66,6 @@ pub(super) struct Plan {
     pub(super) name: String,
     pub(super) settings: Settings,
     failed_queue: String,
-    retention_ms: i64,
 }
 
 impl Plan {
@@ -83,31 +79,43 @@ impl Plan {
                 topic.partitions.len(),
             ));
         }
-        let retention = topic.settings();
+        let QueueNames { waiting: name, failed: failed_queue } =
+            QueueNames::of(group, topic, at.partition);
         Ok(Self {
             topic: topic.name.clone(),
-            name: names::of_partition(group, topic, at.partition),
+            name,
             settings: Settings::of(catalog, group),
-            failed_queue: names::of_failed(group, topic),
-            // The copies of a stopped group must not outlive their records for ever.
-            retention_ms: match retention.retention_ms {
-                ms if ms == UNLIMITED || !retention.cleanup_policy.deletes() => UNLIMITED,
-                ms => ms.clamp(1, HORIZON_MS_MAX),
-            },
+            failed_queue,
         })
     }
 
-    /// Returns the queue's settings that follow the configs of the group and the topic.
+    /// Returns the queue's settings that follow the configs of the group.
     fn derived(&self) -> SettingMap {
         let Settings { delivery_limit, locks_max, .. } = self.settings;
-        let values = [delivery_limit.into(), locks_max.into(), self.retention_ms];
-        let names = ["attempts_max", "in_flight_max", "retention_ms"].map(str::to_owned);
-        names.into_iter().zip(values.map(|it: i64| it.to_string())).collect()
+        let values = [("attempts_max", delivery_limit), ("in_flight_max", locks_max)];
+        values.map(|(name, value)| (name.to_owned(), value.to_string())).into()
     }
 
     fn is_current(&self, queue: &QueueSettings) -> bool {
-        (queue.attempts_max, queue.in_flight_max, queue.retention_ms)
-            == (self.settings.delivery_limit, self.settings.locks_max, self.retention_ms)
+        (queue.attempts_max, queue.in_flight_max)
+            == (self.settings.delivery_limit, self.settings.locks_max)
+    }
+
+    /// Checks that the missing objects may be created.
+    fn check_creation(&self, catalog: &Catalog) -> Result<(), Error> {
+        let has_feed = catalog.subscription_named(&self.name).is_some();
+        if has_feed && catalog.topic_named(&self.name).is_none() {
+            let detail = format!(
+                "queue {:?} was deleted with the group's waiting records: reset the group's offsets",
+                self.name
+            );
+            return Err(Error::new(Kind::Conflict, Code::POSITION_CHANGED, detail));
+        }
+        if !has_feed && feeds(catalog, SharePartition::PREFIX).count() >= PARTITIONS_MAX {
+            let expected = format!("at most {PARTITIONS_MAX}: delete unused share groups");
+            return Err(Error::invalid("the partitions of all share groups", "too many", &expected));
+        }
+        Ok(())
     }
 
     /// Returns the id of the queue, if all objects exist and are current.
@@ -118,18 +126,18 @@ impl Plan {
     }
 }
 
-fn source(catalog: &Catalog, id: TopicId) -> Option<&Topic> {
+pub(super) fn source(catalog: &Catalog, id: TopicId) -> Option<&Topic> {
     catalog.topic(id).filter(|it| it.is_active() && it.queue.is_none())
 }
 
-fn feeds<'a>(catalog: &'a Catalog, prefix: &'a str) -> impl Iterator<Item = &'a Subscription> {
+pub(super) fn feeds<'a>(catalog: &'a Catalog, prefix: &'a str) -> impl Iterator<Item = &'a Subscription> {
     let named =
         catalog.subscriptions_after(prefix).take_while(move |it| it.name.starts_with(prefix));
     named.filter(|row| row.share().is_some())
 }
 
 /// Returns the names of the feeds, and those of the queues, that have the prefix and are selected.
-fn objects(catalog: &Catalog, prefix: &str, selects: impl Fn(&str) -> bool) -> [Vec<String>; 2] {
+pub(super) fn objects(catalog: &Catalog, prefix: &str, selects: impl Fn(&str) -> bool) -> [Vec<String>; 2] {
     let queues = catalog.active_topics_after(prefix).take_while(|it| it.name.starts_with(prefix));
     let queues = queues.filter(|it| it.queue.is_some()).map(|it| it.name.clone());
     let feeds = feeds(catalog, prefix).map(|it| it.name.clone());
@@ -191,6 +199,7 @@ impl Feeds {
         plan: &Plan,
         start_offset: Option<u64>,
     ) -> Result<(), Error> {
+        self.node.catalog.read(|catalog| plan.check_creation(catalog))?;
         let mut settings = setting_map(&QUEUE_SETTINGS);
         settings.extend(plan.derived());
         settings.insert("dead_letter".to_owned(), plan.failed_queue.clone());
@@ -244,9 +253,19 @@ impl Feeds {
     ) -> Result<(), Error> {
         let plan = self.node.catalog.look_up(|catalog| Plan::new(catalog, group, at))?;
         let _permit = self.creating.acquire().await.expect("the semaphore is never closed");
-        self.delete_objects([vec![plan.name.clone()], vec![plan.name.clone()]]).await?;
-        self.node.catalog_barrier(self.node.default_deadline()).await?;
-        self.create_share(group, at, &plan, Some(offset)).await
+        let attempt = async || {
+            // With the queue first, no feed outlives its copies if two resets overlap.
+            ignore(Kind::NotFound, self.queues.delete_queue(&plan.name).await)?;
+            ignore(Kind::NotFound, self.log.delete_subscription(&plan.name).await)?;
+            self.node.catalog_barrier(self.node.default_deadline()).await?;
+            self.create_share(group, at, &plan, Some(offset)).await
+        };
+        for _ in 1..RESET_ATTEMPTS {
+            if Box::pin(attempt()).await.is_ok() {
+                return Ok(());
+            }
+        }
+        Box::pin(attempt()).await.map_err(|error| error.about("the reset must be repeated"))
     }
 
     /// Deletes the positions and the failed records of a group without members, in one topic or in
@@ -263,7 +282,7 @@ impl Feeds {
         self.delete_objects(found).await.map(|()| has_any)
     }
 
-    async fn delete_objects(&self, [feeds, queues]: [Vec<String>; 2]) -> Result<(), Error> {
+    pub(super) async fn delete_objects(&self, [feeds, queues]: [Vec<String>; 2]) -> Result<(), Error> {
         let delete_feed = |name: String| async move {
             ignore(Kind::NotFound, self.log.delete_subscription(&name).await)
         };
@@ -312,7 +331,7 @@ impl Feeds {
         let lag = self.log.subscription_lag(&row, self.node.default_deadline()).await.pop();
         let lag = lag.ok_or_else(|| Error::unknown_topic(&plan.topic))?;
         let (position, end) = lag.outcome?;
-        let Plan { topic, name: queue, failed_queue, .. } = plan;
+        let Plan { topic, name: queue, .. } = plan;
         let (first, counts) =
             tokio::try_join!(self.queues.peek(&queue, 0, 1), self.queues.describe_queue(&queue))?;
         let first = first.messages.first();
@@ -320,26 +339,6 @@ impl Feeds {
         let start = first.unwrap_or(position);
         let waiting = lag.records + counts.available + counts.leased + counts.scheduled;
         let (end, oldest_ms) = (end.max(start), counts.oldest_ms);
-        Ok(Progress { topic, at, queue, failed_queue, start, end, waiting, oldest_ms })
-    }
-}
-
-/// Deletes the feeds and queues of deleted topics, on the catalog's leader. Never returns.
-pub(crate) async fn clean_up(service: &Arc<Feeds>) {
-    let node = &service.node;
-    loop {
-        tokio::time::sleep(CLEANUP_INTERVAL).await;
-        if !node.raft.shard(ShardId::CATALOG).is_some_and(|it| is_ready_leader(&it)) {
-            continue;
-        }
-        let found = node.catalog.read(|catalog| {
-            let is_deleted = |id| !catalog.is_restoring() && source(catalog, id).is_none();
-            objects(catalog, SharePartition::PREFIX, |it| {
-                names::topic_of(it).is_some_and(is_deleted)
-            })
-        });
-        if let Err(error) = Box::pin(service.delete_objects(found)).await {
-            tracing::debug!(%error, "failed to delete the share partitions of deleted topics");
-        }
+        Ok(Progress { topic, at, start, end, waiting, oldest_ms })
     }
 }

@@ -10,23 +10,29 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 use kontiki_queues::{Action, Attachment, Departure, MESSAGES_MAX, Receive, Recipient, Settle};
 use kontiki_shards::discards::Reason;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::group::TopicPartition;
-use kontiki_state::partition::read;
 use kontiki_storage::id::TopicId;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::cleanup::Deleted;
 use super::records::{self, Acquired, Copy};
 use crate::feeds::Feeds;
 
 /// The longest wait of one receive. It bounds the time for which an absent member takes messages.
 const RECEIVE_WAIT_MAX: Duration = Duration::from_secs(1);
-/// A fetch waits this much longer for receives that are still running.
+/// A fetch waits this much longer for the receives that it has started.
 const RECEIVE_GRACE: Duration = Duration::from_secs(2);
+/// A fetch that has records waits this long for the partitions that earlier ones have left out.
+const LINGER: Duration = Duration::from_millis(100);
+/// The attempts to settle leases, and their interval. Clients do not repeat the acknowledgements in
+/// a fetch.
+const SETTLE_ATTEMPTS: usize = 3;
+const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 /// Messages that no fetch has taken in this time return to their queue, without using a delivery.
 const HOLD: Duration = Duration::from_millis(200);
 /// The delay before a failure is reported, because a client repeats its fetch at once.
@@ -80,6 +86,10 @@ struct Slot {
     phase: Phase,
     /// Whether the last receive had messages.
     is_busy: bool,
+    /// Whether messages have come too late for a slow member, since the queue last had no backlog.
+    is_left_out: bool,
+    /// The mean size of the last messages; 0 before the first.
+    message_bytes: usize,
     /// The receipts of the delivered records, and the ends of their leases, by offset.
     leases: BTreeMap<u64, (String, Instant)>,
 }
@@ -88,13 +98,20 @@ struct Slot {
 enum Phase {
     #[default]
     Idle,
-    Receiving,
+    /// A receive has been running since this time.
+    Receiving(Instant),
     /// Messages in the order of their records, and the time of their arrival.
     Received(Vec<Copy>, Instant),
     Failed(Error),
 }
 
+/// Receipts, each with the action on its message.
+type Settlements = Vec<(String, Action)>;
 type Taken = Vec<(TopicPartition, Result<Vec<Copy>, Error>)>;
+
+fn is_transient(error: &Error) -> bool {
+    error.is_retryable() || error.kind == Kind::Unknown
+}
 
 impl Feeds {
     /// Creates a member's consumer. `recipient` describes it in the histories of messages.
@@ -122,19 +139,41 @@ impl Consumer {
         self: &Arc<Self>,
         fetch: &Fetch,
     ) -> Vec<(TopicPartition, Result<Acquired, Error>)> {
-        let until = Instant::now() + fetch.wait;
+        let started = Instant::now();
+        let until = started + fetch.wait;
         self.forget_unused(&fetch.partitions);
-        let mut may_receive = true;
+        let mut is_first = true;
         loop {
             let received = self.received.notified();
-            let taken = self.take(fetch);
-            let is_waiting = taken.is_empty() && self.start_receives(fetch, may_receive, until);
-            if !is_waiting || timeout_at(until + RECEIVE_GRACE, received).await.is_err() {
-                let encode = |copies: Vec<Copy>| records::encode(&copies);
-                return taken.into_iter().map(|(at, it)| (at, it.and_then(encode))).collect();
+            if self.has_slot(fetch, |it| matches!(it.phase, Phase::Received(..) | Phase::Failed(_)))
+            {
+                break;
             }
-            may_receive = Instant::now() < until && !self.feeds.node.is_stopping();
+            let is_open = Instant::now() < until && !self.feeds.node.is_stopping();
+            if std::mem::take(&mut is_first) || is_open {
+                self.start_receives(fetch, until);
+            }
+            let is_own = |it: &Slot| matches!(it.phase, Phase::Receiving(since) if since >= started);
+            let deadline = if self.has_slot(fetch, is_own) { until + RECEIVE_GRACE } else { until };
+            if timeout_at(deadline, received).await.is_err() || self.feeds.node.is_stopping() {
+                break;
+            }
         }
+        // Otherwise, a slow member would only ever get the records of its fastest partition.
+        let is_awaited = |it: &Slot| it.is_left_out && matches!(it.phase, Phase::Receiving(_));
+        let until = Instant::now() + LINGER;
+        loop {
+            let received = self.received.notified();
+            if !self.has_slot(fetch, is_awaited) || timeout_at(until, received).await.is_err() {
+                break;
+            }
+        }
+        let encode = |copies: Vec<Copy>| records::encode(&copies);
+        self.take(fetch).into_iter().map(|(at, it)| (at, it.and_then(encode))).collect()
+    }
+
+    fn has_slot(&self, fetch: &Fetch, selects: impl Fn(&Slot) -> bool) -> bool {
+        self.slots().iter().any(|(at, slot)| selects(slot) && fetch.partitions.contains(at))
     }
 
     /// Forgets ended leases, and the partitions that the member no longer reads or holds.
@@ -144,7 +183,7 @@ impl Consumer {
             slot.leases.retain(|_, (_, until)| now < *until);
             partitions.contains(at)
                 || !slot.leases.is_empty()
-                || matches!(slot.phase, Phase::Receiving | Phase::Received(..))
+                || matches!(slot.phase, Phase::Receiving(_) | Phase::Received(..))
         });
     }
 
@@ -177,8 +216,8 @@ impl Consumer {
                     records_left -= count;
                     taken.push((*at, Ok(copies)));
                 }
-                phase @ (Phase::Idle | Phase::Receiving | Phase::Received(..)) => {
-                    slot.phase = phase
+                phase @ (Phase::Idle | Phase::Receiving(_) | Phase::Received(..)) => {
+                    slot.phase = phase;
                 }
             }
         }
@@ -191,24 +230,22 @@ impl Consumer {
             + Duration::from_millis(self.feeds.share_settings(&self.group).lock_ms.into())
     }
 
-    /// Starts the receives of idle partitions. Returns whether any receive is running.
-    fn start_receives(self: &Arc<Self>, fetch: &Fetch, may_receive: bool, until: Instant) -> bool {
-        let (mut slots, mut is_receiving) = (self.slots(), false);
+    /// Starts the receives of idle partitions.
+    fn start_receives(self: &Arc<Self>, fetch: &Fetch, until: Instant) {
+        let (mut slots, now) = (self.slots(), Instant::now());
         let busy = slots.values().filter(|slot| slot.is_busy).count();
-        let wait = until.saturating_duration_since(Instant::now()).min(RECEIVE_WAIT_MAX);
+        let wait = until.saturating_duration_since(now).min(RECEIVE_WAIT_MAX);
         for at in &fetch.partitions {
             let slot = slots.entry(*at).or_default();
-            if may_receive && matches!(slot.phase, Phase::Idle) {
+            if matches!(slot.phase, Phase::Idle) {
                 // The busy partitions divide a response, and so do all in case they become busy.
                 let sharing = if slot.is_busy { busy } else { fetch.partitions.len() };
-                let max = fetch.records_max.div_ceil(sharing).min(MESSAGES_MAX);
-                slot.phase = Phase::Receiving;
+                let fitting = fetch.bytes_max.div_ceil(slot.message_bytes.max(1));
+                let max = fetch.records_max.min(fitting).div_ceil(sharing).min(MESSAGES_MAX);
+                slot.phase = Phase::Receiving(now);
                 self.feeds.node.spawn("share receive", Arc::clone(self).receive(*at, max, wait));
             }
-            // A receive may have ended since the partition was examined.
-            is_receiving |= !matches!(slot.phase, Phase::Idle);
         }
-        is_receiving
     }
 
     async fn receive(self: Arc<Self>, at: TopicPartition, max: usize, wait: Duration) {
@@ -220,6 +257,11 @@ impl Consumer {
         let (since, is_busy) = (Instant::now(), received.as_ref().is_ok_and(|it| !it.is_empty()));
         if let Some(slot) = self.slots().get_mut(&at) {
             slot.is_busy = is_busy;
+            if let Ok(copies) = &received {
+                slot.is_left_out &= copies.len() == max;
+                let bytes: usize = copies.iter().map(|it| records::bytes_of(&it.message)).sum();
+                slot.message_bytes = bytes.checked_div(copies.len()).unwrap_or(slot.message_bytes);
+            }
             slot.phase = match received {
                 Ok(copies) if is_busy => Phase::Received(copies, since),
                 Ok(_) => Phase::Idle,
@@ -238,7 +280,7 @@ impl Consumer {
         let untaken = self.slots().get_mut(&at).and_then(|slot| {
             let Phase::Received(copies, since) = &mut slot.phase else { return None };
             let copies = (*since <= latest).then(|| std::mem::take(copies))?;
-            slot.phase = Phase::Idle;
+            (slot.phase, slot.is_left_out) = (Phase::Idle, true);
             Some((Arc::clone(&slot.attachment.as_ref()?.1), copies))
         });
         if let Some((consumer, copies)) = untaken {
@@ -276,16 +318,17 @@ impl Consumer {
         };
         let messages = self.feeds.queues.receive(receive).await?;
         let (mut copies, mut omitted) = (Vec::with_capacity(messages.len()), Vec::new());
-        let bounds =
-            (!messages.is_empty()).then(|| self.deleted_offsets(&plan.topic, at.partition));
-        let ((log_start, expired_to), mut missed) = (bounds.flatten().unwrap_or_default(), 0);
+        let deleted = match messages.is_empty() {
+            true => Deleted::default(),
+            false => self.feeds.deleted_offsets(&plan.topic, at.partition),
+        };
+        let mut missed = 0;
         for message in messages {
             match records::offset_of(&message, &plan.topic, at.partition) {
                 // A message that somebody has sent to the queue has no offset to be delivered at.
                 None => omitted.push((message.receipt, Action::Reject)),
-                // As in Kafka, a record that has left its topic is not delivered.
-                Some(offset) if offset < log_start && !records::is_redriven(&message) => {
-                    missed += u64::from(offset < expired_to);
+                Some(offset) if deleted.covers(offset, &message) => {
+                    missed += u64::from(offset < deleted.expired_to);
                     omitted.push((message.receipt, Action::Acknowledge));
                 }
                 Some(offset) => copies.push(Copy { offset, message }),
@@ -304,15 +347,6 @@ impl Consumer {
         Ok(copies)
     }
 
-    /// Returns a partition's log start offset and the end of its expired records, if this node has a
-    /// replica. One that is behind has only lower offsets.
-    fn deleted_offsets(&self, topic: &str, partition: u32) -> Option<(u64, u64)> {
-        let location = self.feeds.node.catalog.locate(topic, partition).ok()?;
-        let (view, space) = self.feeds.node.raft.shard(location.shard)?.view();
-        let state = read::partition(view.as_ref(), space, location.partition).ok()??;
-        state.is_live().then_some((state.log_start_offset.0, state.expired_to))
-    }
-
     /// Applies a member's decisions on records of one partition, whose offsets must not overlap.
     ///
     /// # Errors
@@ -326,8 +360,8 @@ impl Consumer {
         let Some((queue, settlements)) = self.settlements(at, all)? else { return Ok(()) };
         let until = self.lease_end();
         let settled = self.settle(&queue, settlements).await;
-        // After a failure that may pass, the client can repeat its request.
-        if settled.as_ref().is_err_and(|it| it.is_retryable() || it.kind == Kind::Unknown) {
+        // The client can repeat its request.
+        if settled.as_ref().is_err_and(is_transient) {
             return settled;
         }
         if let Some(Slot { leases, .. }) = self.slots().get_mut(&at) {
@@ -348,7 +382,7 @@ impl Consumer {
         &self,
         at: TopicPartition,
         all: &[Acknowledgement],
-    ) -> Result<Option<(String, Vec<(String, Action)>)>, Error> {
+    ) -> Result<Option<(String, Settlements)>, Error> {
         let (settings, slots) = (self.feeds.share_settings(&self.group), self.slots());
         let (slot, mut settlements) = (slots.get(&at), Vec::new());
         for (offsets, outcome) in all {
@@ -380,14 +414,29 @@ impl Consumer {
     }
 
     /// Settles leases, and returns the first failure.
-    async fn settle(&self, queue: &str, mut all: Vec<(String, Action)>) -> Result<(), Error> {
-        let mut calls = Vec::new();
-        while !all.is_empty() {
-            let some = all.drain(..all.len().min(MESSAGES_MAX));
-            let some = some.map(|(receipt, action)| Settle { receipt, action, cause: None });
-            calls.push(Box::pin(self.feeds.queues.settle(queue, some.collect())));
+    async fn settle(&self, queue: &str, all: Settlements) -> Result<(), Error> {
+        let calls = all.chunks(MESSAGES_MAX).map(|some| Box::pin(self.settle_some(queue, some)));
+        join_all(Vec::from_iter(calls)).await.into_iter().collect()
+    }
+
+    async fn settle_some(&self, queue: &str, some: &[(String, Action)]) -> Result<(), Error> {
+        let mut attempts = 0;
+        loop {
+            let settle = |(receipt, action): &(String, Action)| {
+                // Unlike an acknowledgement, a deletion succeeds if an earlier attempt has.
+                let is_repeated = attempts > 0 && matches!(action, Action::Acknowledge);
+                let action = if is_repeated { Action::Delete } else { *action };
+                Settle { receipt: receipt.clone(), action, cause: None }
+            };
+            let settlements = some.iter().map(settle).collect();
+            attempts += 1;
+            match self.feeds.queues.settle(queue, settlements).await {
+                Err(error) if is_transient(&error) && attempts < SETTLE_ATTEMPTS => {
+                    sleep(SETTLE_INTERVAL).await;
+                }
+                settled => return settled?.into_iter().try_for_each(|it| it.map(drop)),
+            }
         }
-        try_join_all(calls).await?.into_iter().flatten().try_for_each(|it| it.map(drop))
     }
 
     /// Releases the member's records. Those that it was sent have used a delivery.

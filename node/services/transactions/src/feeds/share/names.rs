@@ -29,13 +29,22 @@ pub(super) fn topic_prefix(group: &str, topic: &Topic) -> String {
     format!("{}{part}.{}.", group_prefix(group), topic.topic.0)
 }
 
-/// Returns the name of a partition's feed and queue.
-pub(super) fn of_partition(group: &str, topic: &Topic, partition: u32) -> String {
-    format!("{}{partition}", topic_prefix(group, topic))
+/// The queues of one partition of a share group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueNames {
+    /// Has the first of the waiting records. The partition's feed has the same name.
+    pub waiting: String,
+    /// Has the failed records of the whole topic.
+    pub failed: String,
 }
 
-pub(super) fn of_failed(group: &str, topic: &Topic) -> String {
-    format!("{}failed", topic_prefix(group, topic))
+impl QueueNames {
+    /// Returns the names, whether or not the queues exist.
+    #[must_use]
+    pub fn of(group: &str, topic: &Topic, partition: u32) -> Self {
+        let prefix = topic_prefix(group, topic);
+        Self { waiting: format!("{prefix}{partition}"), failed: format!("{prefix}failed") }
+    }
 }
 
 /// Returns the id of the topic in one of these names.

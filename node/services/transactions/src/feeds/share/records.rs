@@ -91,7 +91,7 @@ pub(super) fn encode(copies: &[Copy]) -> Result<Acquired, Error> {
             let (offset, deliveries) = (*offset, message.acquired);
             match acquired.ranges.last_mut() {
                 Some(it) if it.last + 1 == offset && it.deliveries == deliveries => {
-                    it.last = offset
+                    it.last = offset;
                 }
                 Some(_) | None => {
                     acquired.ranges.push(AcquiredRange { first: offset, last: offset, deliveries });

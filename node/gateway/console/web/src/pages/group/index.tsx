@@ -11,7 +11,7 @@ import { Figures, Name, type Note } from '../../components/text';
 import { age, count, plural } from '../../format';
 import { navigate, useQuery } from '../../router';
 import { ResetButton } from './reset';
-import { Members, Partitions } from './tables';
+import { FailedRecords, Members, Partitions } from './tables';
 import type { Group } from './types';
 
 /** Each request looks up every partition, so a group with many is polled less often. */
@@ -31,6 +31,7 @@ function Actions({ name, group }: { name: string; group: Group }): VNode {
           This deletes all committed offsets of <Name name={name} />. A consumer that joins later
           starts at its configured default position, and may skip or repeat records. The records
           themselves are kept.
+          {group.failed !== null && ' Failed records can no longer be redriven.'}
         </p>
         {group.member_count > 0 && (
           <p class="caution">
@@ -42,8 +43,9 @@ function Actions({ name, group }: { name: string; group: Group }): VNode {
   );
 }
 
-function notes({ state }: Group): Note[] {
-  return [{ level: state === 'rebalancing' ? 'notice' : 'plain', text: state }];
+function notes({ state, failed }: Group): Note[] {
+  const kind: Note[] = failed === null ? [] : [{ level: 'plain', text: 'share group' }];
+  return [...kind, { level: state === 'rebalancing' ? 'notice' : 'plain', text: state }];
 }
 
 function Details({ name }: { name: string }): VNode {
@@ -73,6 +75,7 @@ function Details({ name }: { name: string }): VNode {
                 ['Partitions', count(total)],
               ]}
             />
+            {group.failed !== null && <FailedRecords rows={group.failed} />}
             <Tabs
               tabs={{
                 partitions: ['Partitions', () => <Partitions group={group} />],

@@ -4,9 +4,9 @@ import type { VNode } from 'preact';
 import { type Column, Pager, Search, Table } from '../../components/table';
 import { Name } from '../../components/text';
 import { age, count, plural, UNKNOWN } from '../../format';
-import type { Group, Member, Partition } from './types';
+import type { Failed, Group, Member, Partition } from './types';
 
-const PARTITION_COLUMNS: Column<Partition>[] = [
+const LAG_COLUMNS: Column<Partition>[] = [
   {
     title: 'Partition',
     sort: 'name',
@@ -24,6 +24,25 @@ const PARTITION_COLUMNS: Column<Partition>[] = [
     isNumber: true,
     cell: (row) => age(row.oldest_s),
   },
+];
+
+const SHARE_COLUMNS: Column<Partition>[] = [
+  ...LAG_COLUMNS,
+  {
+    title: 'Start',
+    hint: 'Offset of the oldest record that is neither acknowledged nor failed',
+    isNumber: true,
+    cell: (row) => row.committed ?? UNKNOWN,
+  },
+  { title: 'End', hint: 'Last stable offset', isNumber: true, cell: (row) => row.end ?? UNKNOWN },
+  {
+    title: 'Waiting records',
+    cell: ({ queue }) => (queue === null ? UNKNOWN : <Name name={queue} page="/queue" />),
+  },
+];
+
+const PARTITION_COLUMNS: Column<Partition>[] = [
+  ...LAG_COLUMNS,
   {
     title: 'Committed',
     hint: 'Next offset to read. Without one, all records count as lag.',
@@ -50,7 +69,7 @@ export function Partitions({ group }: { group: Group }): VNode {
       )}
       <Table
         label="Lag by partition"
-        columns={PARTITION_COLUMNS}
+        columns={group.failed === null ? PARTITION_COLUMNS : SHARE_COLUMNS}
         rows={rows}
         rowKey={(row) => `${row.topic}/${row.partition}`}
         empty={
@@ -59,6 +78,24 @@ export function Partitions({ group }: { group: Group }): VNode {
       />
       <Pager page={page} pages={pages} />
     </>
+  );
+}
+
+const FAILED_COLUMNS: Column<Failed>[] = [
+  { title: 'Topic', cell: ({ topic }) => <Name name={topic} page="/topic" /> },
+  { title: 'Failed records', isNumber: true, cell: (row) => count(row.count) },
+  { title: 'Inspect and redrive', cell: ({ queue }) => <Name name={queue} page="/queue" /> },
+];
+
+export function FailedRecords({ rows }: { rows: Failed[] }): VNode {
+  return (
+    <Table
+      label="Failed records by topic"
+      columns={FAILED_COLUMNS}
+      rows={rows}
+      rowKey={(row) => row.queue}
+      empty="The group has not read a topic that you may see."
+    />
   );
 }
 

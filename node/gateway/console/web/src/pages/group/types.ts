@@ -20,6 +20,13 @@ export interface Partition {
   lag: number | null;
   oldest_s: number | null;
   owner: string | null;
+  queue: string | null;
+}
+
+export interface Failed {
+  topic: string;
+  queue: string;
+  count: number | null;
 }
 
 export interface Group {
@@ -31,6 +38,8 @@ export interface Group {
   lag: number | null;
   oldest_s: number | null;
   partitions: ListPage<Partition>;
+  /** Null unless this is a share group. */
+  failed: Failed[] | null;
   is_truncated: boolean;
   can: { reset: boolean; delete: boolean };
 }
