@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_checks::history::kafka::{Reader, KafkaCall, KafkaRecord, KafkaTopic};
+use kontiki_checks::history::kafka::{KafkaCall, KafkaRecord, KafkaTopic, Reader};
 use rand::Rng as _;
 use tokio::time::timeout;
 

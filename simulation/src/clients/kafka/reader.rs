@@ -44,7 +44,8 @@ pub(crate) async fn run_kafka(actor: Actor) {
     while !client.actor.is_stopped() {
         let (at, from) = progress.choose(&mut client.actor);
         let max_bytes = if client.actor.rng.random_bool(0.3) { 512 } else { 64 << 10 };
-        let reader = if client.actor.rng.random_bool(0.3) { Reader::Replica } else { Reader::Kafka };
+        let reader =
+            if client.actor.rng.random_bool(0.3) { Reader::Replica } else { Reader::Kafka };
         if let Ok(read) = consumer::read(&mut client, &at, from, max_bytes, reader).await {
             progress.advance(&at, read.next);
         }

@@ -106,7 +106,11 @@ impl Member {
     async fn process(&mut self, at: &PartitionName, may_fail: bool) -> Result<usize, Failure> {
         let (topic, index) = (self.prepare().await?, at.partition.cast_signed());
         let is_at_leader = !may_fail || self.client.actor.rng.random_bool(0.7);
-        let target = if is_at_leader { Target::Leader(at.clone()) } else { Target::Node(self.client.any_node()) };
+        let target = if is_at_leader {
+            Target::Leader(at.clone())
+        } else {
+            Target::Node(self.client.any_node())
+        };
         let partition = FetchPartition::default().with_partition_index(index);
         let (group, member) = (Some(GroupId(text(GROUP))), Some(text(&self.id)));
         let request = ShareFetchRequest::default()

@@ -13,8 +13,8 @@ mod names;
 mod records;
 mod settings;
 
-pub use self::admin::Progress;
 pub(super) use self::admin::CREATING_MAX;
+pub use self::admin::Progress;
 pub(super) use self::cleanup::run as clean_up;
 pub use self::consumer::{Acknowledgement, Consumer, Fetch, Outcome};
 pub use self::names::QueueNames;

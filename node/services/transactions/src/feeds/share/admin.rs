@@ -10,7 +10,9 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_log::subscriptions::{NewSubscription, PatternSyntax};
 use kontiki_queues::{Create, QueueSettings};
 use kontiki_shards::{Code, Error, Kind, boxed};
-use kontiki_state::catalog::{Catalog, Feed, SUBSCRIPTIONS_MAX, SharePartition, Start, Subscription, Topic};
+use kontiki_state::catalog::{
+    Catalog, Feed, SUBSCRIPTIONS_MAX, SharePartition, Start, Subscription, Topic,
+};
 use kontiki_state::group::TopicPartition;
 use kontiki_storage::id::TopicId;
 use kontiki_topics::Locator;
@@ -22,7 +24,7 @@ use crate::feeds::Feeds;
 pub(crate) const CREATING_MAX: usize = 16;
 /// Maximum number of partitions of all groups. Readers create them, and must not be able to use up
 /// the cluster's subscriptions.
-const PARTITIONS_MAX: usize = SUBSCRIPTIONS_MAX / 2;
+const PARTITIONS_MAX: usize = SUBSCRIPTIONS_MAX as usize / 2;
 /// A reset is repeated, because a partition without a feed would start at the group's default.
 const RESET_ATTEMPTS: usize = 3;
 /// The settings of a partition's queue that no config changes. The rest of a backlog stays in the
@@ -113,7 +115,11 @@ impl Plan {
         }
         if !has_feed && feeds(catalog, SharePartition::PREFIX).count() >= PARTITIONS_MAX {
             let expected = format!("at most {PARTITIONS_MAX}: delete unused share groups");
-            return Err(Error::invalid("the partitions of all share groups", "too many", &expected));
+            return Err(Error::invalid(
+                "the partitions of all share groups",
+                "too many",
+                &expected,
+            ));
         }
         Ok(())
     }
@@ -130,14 +136,21 @@ pub(super) fn source(catalog: &Catalog, id: TopicId) -> Option<&Topic> {
     catalog.topic(id).filter(|it| it.is_active() && it.queue.is_none())
 }
 
-pub(super) fn feeds<'a>(catalog: &'a Catalog, prefix: &'a str) -> impl Iterator<Item = &'a Subscription> {
+pub(super) fn feeds<'a>(
+    catalog: &'a Catalog,
+    prefix: &'a str,
+) -> impl Iterator<Item = &'a Subscription> {
     let named =
         catalog.subscriptions_after(prefix).take_while(move |it| it.name.starts_with(prefix));
     named.filter(|row| row.share().is_some())
 }
 
 /// Returns the names of the feeds, and those of the queues, that have the prefix and are selected.
-pub(super) fn objects(catalog: &Catalog, prefix: &str, selects: impl Fn(&str) -> bool) -> [Vec<String>; 2] {
+pub(super) fn objects(
+    catalog: &Catalog,
+    prefix: &str,
+    selects: impl Fn(&str) -> bool,
+) -> [Vec<String>; 2] {
     let queues = catalog.active_topics_after(prefix).take_while(|it| it.name.starts_with(prefix));
     let queues = queues.filter(|it| it.queue.is_some()).map(|it| it.name.clone());
     let feeds = feeds(catalog, prefix).map(|it| it.name.clone());
@@ -282,7 +295,10 @@ impl Feeds {
         self.delete_objects(found).await.map(|()| has_any)
     }
 
-    pub(super) async fn delete_objects(&self, [feeds, queues]: [Vec<String>; 2]) -> Result<(), Error> {
+    pub(super) async fn delete_objects(
+        &self,
+        [feeds, queues]: [Vec<String>; 2],
+    ) -> Result<(), Error> {
         let delete_feed = |name: String| async move {
             ignore(Kind::NotFound, self.log.delete_subscription(&name).await)
         };

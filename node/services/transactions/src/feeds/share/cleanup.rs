@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_queues::inspection::{self, IDS_MAX};
 use kontiki_queues::Message;
+use kontiki_queues::inspection::{self, IDS_MAX};
 use kontiki_shards::discards::Reason;
 use kontiki_shards::{Error, is_ready_leader};
 use kontiki_state::catalog::{Catalog, SharePartition};
@@ -109,7 +109,9 @@ impl Feeds {
             let (mut ids, mut missed) = (Vec::new(), 0);
             (next, max) = (page.next, IDS_MAX as u32);
             for (message, _) in page.messages {
-                let Some(offset) = records::offset_of(&message, topic, *partition) else { continue };
+                let Some(offset) = records::offset_of(&message, topic, *partition) else {
+                    continue;
+                };
                 if deleted.covers(offset, &message) {
                     missed += u64::from(offset < deleted.expired_to);
                     ids.push(message.message_id);

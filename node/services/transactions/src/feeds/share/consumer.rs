@@ -153,7 +153,8 @@ impl Consumer {
             if std::mem::take(&mut is_first) || is_open {
                 self.start_receives(fetch, until);
             }
-            let is_own = |it: &Slot| matches!(it.phase, Phase::Receiving(since) if since >= started);
+            let is_own =
+                |it: &Slot| matches!(it.phase, Phase::Receiving(since) if since >= started);
             let deadline = if self.has_slot(fetch, is_own) { until + RECEIVE_GRACE } else { until };
             if timeout_at(deadline, received).await.is_err() || self.feeds.node.is_stopping() {
                 break;
