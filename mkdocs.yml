@@ -68,8 +68,8 @@ nav:
       - applications/tracking.md
       - applications/tracing.md
       - applications/webhooks.md
-      - guides/stream-processing.md
-      - guides/past-state.md
+      - applications/stream-processing.md
+      - applications/past-state.md
       - Clients:
           - clients/python.md
           - clients/rust.md
@@ -155,6 +155,7 @@ nav:
           - reference/grpc.md
           - reference/kafka.md
           - reference/kafka-tools.md
+          - reference/share-groups.md
           - reference/amqp.md
           - reference/rabbitmq-management.md
           - reference/sqs.md
@@ -185,6 +186,7 @@ nav:
       - internals/cluster.md
       - internals/routing.md
       - internals/queues.md
+      - internals/share-groups.md
       - internals/leader-memory.md
       - internals/moves.md
       - internals/compaction.md

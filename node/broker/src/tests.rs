@@ -79,6 +79,8 @@ mod routes;
 mod row_cleanup;
 mod salvage;
 mod schemas;
+mod followers;
+mod shares;
 mod sqs_amqp;
 mod stale_catalog;
 mod subscribing;

@@ -10,7 +10,7 @@ use kontiki_cluster::backup::{Switch, SwitchStep};
 use kontiki_log::mirror::MirrorRange;
 use kontiki_state::partition::ProducerEpoch;
 use kontiki_state::restore::Standby;
-use kontiki_storage::id::{NodeId, ProducerId, ShardId};
+use kontiki_storage::id::{NodeId, ProducerId, ShardId, TopicId};
 
 use super::exchanges::{bound, publication};
 use super::node::at;
@@ -21,7 +21,8 @@ use crate::configs::ConfigResource;
 use crate::counters::Verb;
 use crate::events::request::{Expected, LimitChanges, Poll, Read};
 use crate::exchanges::{AlterExchange, CreateExchange, ExchangeKind, Publish};
-use crate::groups::coordinator::{Committer, CoordinatorRequest, Heartbeat};
+use crate::feeds::share;
+use crate::groups::coordinator::{Committer, CoordinatorRequest, Heartbeat, TopicPartition};
 use crate::inspection::QueueScan;
 use crate::produce::{Acks, Data, PartitionRecords, RecordSet};
 use crate::queues::{Receive, Redrive, Send};
@@ -284,6 +285,21 @@ async fn use_events(session: &Session) {
     }
 }
 
+async fn use_shares(session: &Session) {
+    let (consumer, at) =
+        (session.share_consumer("x", "x"), TopicPartition { topic: TopicId(1), partition: 0 });
+    let fetch = share::Fetch {
+        partitions: [at].into(),
+        records_max: 1,
+        bytes_max: 1,
+        wait: Duration::ZERO,
+    };
+    call! {
+        session.share_fetch(&consumer, fetch);
+        session.share_acknowledge(&consumer, at, &[]);
+    }
+}
+
 async fn use_schemas(session: &Session) {
     let schema = || Definition::new(Format::Json, "{}");
     let converter = Converter { from: x(), to: "y".to_owned(), patch: "[]".to_owned() };
@@ -339,6 +355,7 @@ async fn every_denial_is_logged_once_in_every_protocol() {
         Box::pin(use_schemas(&session)).await;
         Box::pin(skip_batches(&session)).await;
         Box::pin(use_links(&session)).await;
+        Box::pin(use_shares(&session)).await;
         assert!(session.preview_route("x", publication("", "")).await.is_err());
         assert!(session.add_node(NodeId(9), "").await.is_err());
         let entries = file.take(&broker);

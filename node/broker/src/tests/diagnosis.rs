@@ -14,9 +14,11 @@ use super::groups::{join_as, offset};
 use super::node::{BEGIN_MS, TestNode, record};
 use super::routes::ann;
 use crate::diagnosis::{Finding, Query};
+use crate::feeds::share::Outcome;
+use crate::groups::coordinator::{CoordinatorRequest, Heartbeat, Subscription};
 use crate::queues::{Action, Attachment, Departure, Message, Receive, Settle};
 use crate::subscriptions::SubscribeParams;
-use crate::{BrokerConfig, Kind, Options, Session, testing};
+use crate::{BrokerConfig, Kind, Options, Routing, Session, testing};
 
 const FAIL: Action = Action::Release { delay_ms: Some(5_000), failed: true };
 
@@ -187,6 +189,37 @@ async fn groups_that_do_not_advance_and_open_transactions_have_findings() {
         tokio::select! { found = Box::pin(advance) => found, found = Box::pin(stay) => found };
     assert_eq!(found[..2], ["group_stopped stopped -", "group_stalled billing ann"]);
     assert!(matches!(&found[2..], [it] if it.starts_with("transaction ") && it.ends_with(" :5")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_share_group_has_one_finding_only_while_it_acknowledges_nothing() {
+    let node = node().await;
+    let member = super::shares::prepare(&node, 50).await;
+    let subscription = Some(Subscription { topics: vec!["orders".to_owned()], pattern: None });
+    let join =
+        Heartbeat { member: "m".to_owned(), subscription, is_share: true, ..Heartbeat::default() };
+    for (is_member, is_working, expected) in [
+        (true, true, ""),
+        (true, false, "group_stalled workers"),
+        (false, false, "group_stopped workers"),
+    ] {
+        for _ in 0..15 {
+            if is_member {
+                let join = CoordinatorRequest::Heartbeat(join.clone());
+                node.session.group_request("workers", join, Routing::Forward).await.unwrap();
+            }
+            if is_working {
+                let (offset, _) = member.fetch(1).await.unwrap()[0];
+                member.settle(offset, Outcome::Accept).await.unwrap();
+            }
+            sleep(Duration::from_secs(10)).await;
+        }
+        let found = node.session.diagnose(&Query::default()).await.unwrap().findings;
+        let found = found.iter().map(|it| format!("{} {}", it.symptom.kind.name(), it.name));
+        assert_eq!(found.collect::<String>(), expected);
+    }
+    let activity = node.session.activity().await.unwrap();
+    assert_eq!(Vec::from_iter(activity.groups().map(|it| it.lag)), [Some(35)]);
 }
 
 #[tokio::test(start_paused = true)]

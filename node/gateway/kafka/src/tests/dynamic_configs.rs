@@ -72,7 +72,9 @@ async fn group_configs_are_validated_and_apply_to_running_members() {
         (SESSION_TIMEOUT, "15000"),
         (SESSION_TIMEOUT, "long"),
         (HEARTBEAT_INTERVAL, "0"),
-        ("share.session.timeout.ms", "50000"),
+        ("share.auto.offset.reset", "by_duration:1h"),
+        ("share.delivery.count.limit", "32768"),
+        ("streams.session.timeout.ms", "50000"),
     ] {
         assert_eq!(alter(client, GROUP, name, Some(refused)).await, 40, "{name}={refused}");
     }

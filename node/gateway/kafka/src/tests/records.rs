@@ -30,6 +30,8 @@ mod epochs;
 mod isolation;
 mod limits;
 mod order;
+mod sessions;
+mod shares;
 mod unknown_producers;
 mod validation;
 
@@ -96,7 +98,7 @@ fn fetch(offset: i64) -> FetchRequest {
 
 async fn read(client: &mut Client, version: i16, request: &FetchRequest) -> PartitionData {
     let mut response = client.call(version, request).await;
-    assert_eq!((response.error_code, response.session_id), (0, 0));
+    assert_eq!(response.error_code, 0);
     response.responses.remove(0).partitions.remove(0)
 }
 

@@ -51,7 +51,7 @@ impl FetchSession {
 
     /// Applies a request to the session, and makes it name all of the session's partitions. Returns
     /// the session's id, or 0 for a request without one.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
         request: &mut FetchRequest,
         version: i16,
