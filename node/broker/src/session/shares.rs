@@ -166,6 +166,9 @@ impl Session {
         let call = call.ensure(
             self.caller.admit().and_then(|()| self.client().may(right, Kind::Group, group)),
         )?;
+        if offsets.is_empty() && !self.services.feeds.has_shares(group) {
+            return call.finish_all(Ok(Vec::new()));
+        }
         let call = call.ensure(self.services.groups.ensure_share(group).await.map(drop))?;
         let call = call.ensure(self.check_empty(group, Routing::Forward).await)?;
         let reset = async |Offset { topic, partition, offset, .. }| {

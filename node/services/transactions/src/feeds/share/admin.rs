@@ -35,7 +35,7 @@ const QUEUE_SETTINGS: [(&str, &str); 6] = [
     ("length_max", "50000"),
     ("bytes_max", "134217728"),
     ("message_bytes_max", "64MiB"),
-    ("attempts_counted", "acquired"),
+    ("attempts_counted", "deliveries"),
     ("backoff_base_ms", "0"),
 ];
 /// Failed records are kept as long as Kafka keeps a topic's by default: 7 days.

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -76,6 +77,7 @@ pub struct Consumer {
     recipient: Recipient,
     slots: Mutex<BTreeMap<TopicPartition, Slot>>,
     received: Notify,
+    has_warned: AtomicBool,
 }
 
 /// A member's state in one partition.
@@ -118,7 +120,8 @@ impl Feeds {
     #[must_use]
     pub fn share_consumer(self: &Arc<Self>, group: &str, recipient: Recipient) -> Arc<Consumer> {
         let (feeds, group, slots) = (Arc::clone(self), group.to_owned(), Mutex::default());
-        Arc::new(Consumer { feeds, group, recipient, slots, received: Notify::new() })
+        let (received, has_warned) = Default::default();
+        Arc::new(Consumer { feeds, group, recipient, slots, received, has_warned })
     }
 }
 
@@ -252,7 +255,11 @@ impl Consumer {
     async fn receive(self: Arc<Self>, at: TopicPartition, max: usize, wait: Duration) {
         let received = Box::pin(self.lease(at, max, wait)).await;
         if let Err(error) = &received {
-            tracing::debug!(group = ?self.group, ?at, %error, "failed to lease records");
+            // Java's client does not show the reason.
+            let is_lasting = !is_transient(error) && error.kind != Kind::NotFound;
+            if is_lasting && !self.has_warned.swap(true, Ordering::Relaxed) {
+                tracing::warn!(group = ?self.group, ?at, %error, "a share group cannot get records");
+            }
             sleep(FAILURE_DELAY).await;
         }
         let (since, is_busy) = (Instant::now(), received.as_ref().is_ok_and(|it| !it.is_empty()));

@@ -18,12 +18,13 @@ impl OffsetReset {
     /// Parses `earliest`, `latest`, or `by_duration:` and an ISO 8601 duration in days or less.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let text = text.to_ascii_uppercase();
-        let Some(duration) = text.strip_prefix("BY_DURATION:P") else {
-            return [("EARLIEST", Self::Earliest), ("LATEST", Self::Latest)]
+        let Some(duration) = text.strip_prefix("by_duration:") else {
+            return [("earliest", Self::Earliest), ("latest", Self::Latest)]
                 .into_iter()
                 .find_map(|(name, reset)| (name == text).then_some(reset));
         };
+        let duration = duration.to_ascii_uppercase();
+        let duration = duration.strip_prefix('P')?;
         let (days, time) = duration.split_once('T').unwrap_or((duration, ""));
         let (mut parts, mut ms) = ([days, time], 0.0);
         for (at, unit, factor) in [(0, 'D', 864e5), (1, 'H', 36e5), (1, 'M', 6e4), (1, 'S', 1e3)] {
