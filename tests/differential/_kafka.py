@@ -5,6 +5,7 @@ from collections import Counter
 # These modules register the scenarios.
 import _kafka_admin  # noqa: F401
 import _kafka_groups  # noqa: F401
+import _kafka_share  # noqa: F401
 from _kafka_intended import INTENDED, NOT_SENT
 from _kafka_run import SCENARIOS, Diverged, Failed, Pair, Run, until
 from _kafka_wire import Connection, api_name
@@ -78,8 +79,10 @@ def results(folder, seeds, prefix):
 def compare(servers, chosen, seeds, prefix):
     for seed in seeds:
         lines = []
-        # Half of the scenarios per seed keeps 200 seeds within a few minutes.
-        for function in chosen if prefix else chosen[seed % 2 :: 2]:
+        for index, function in enumerate(chosen):
+            # Scenarios take turns, which keeps 200 seeds within a few minutes.
+            if not prefix and (seed - index) % function.period:
+                continue
             name = function.__name__
             if failure := play(Run(servers, name, seed), function):
                 lines += [f"scripts/differential kafka {seed} 1 {name}", *failure]

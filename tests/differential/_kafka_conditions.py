@@ -64,4 +64,4 @@ def names_problem(d):
 
 def is_internal(topic):
     name = topic.get("Name") or topic.get("Topic") or topic.get("ResourceName")
-    return name in ("__consumer_offsets", "__transaction_state")
+    return name in ("__consumer_offsets", "__transaction_state", "__share_group_state")

@@ -33,9 +33,10 @@ MISSING_APIS = {
     *range(38, 42),
     # Changes of KRaft's brokers and controllers.
     *(64, 80, 81, 94),
-    # Share groups and streams groups.
-    *range(76, 80),
-    *range(83, 94),
+    # The state of share groups, which only Kafka's brokers send to each other.
+    *range(83, 88),
+    # Streams groups.
+    *(88, 89, 93),
 }
 MISSING_FEATURES = {
     f"{it}.version"
@@ -43,7 +44,6 @@ MISSING_FEATURES = {
         "metadata",
         "kraft",
         "group",
-        "share",
         "streams",
         "eligible.leader.replicas",
     )
@@ -53,7 +53,7 @@ MISSING_FEATURES = {
 OWN_VALUES = [
     Intended(
         "Kontiki words its own texts",
-        "ErrorMessage|BatchIndexErrorMessage|Documentation",
+        "(Acknowledge)?ErrorMessage|BatchIndexErrorMessage|Documentation",
         always,
     ),
     Intended(
@@ -65,6 +65,17 @@ OWN_VALUES = [
         "Each server reads its own clock",
         r"LogAppendTimeMs|\w*Timestamp|TransactionStartTimeMs",
         lambda d: is_server_time(d.kafka) and is_server_time(d.kontiki),
+    ),
+    Intended(
+        "Each server numbers its own fetch sessions",
+        "Fetch.SessionId",
+        lambda d: d.kafka > 0 < d.kontiki,
+    ),
+    Intended(
+        "Kafka closes a fetch session that has no partitions. Clients follow either way",
+        "Fetch.SessionId",
+        lambda d: d.kafka == 0 < d.request["SessionEpoch"] and not d.field("Responses"),
+        diverges=True,
     ),
     Intended(
         "A leader epoch is a Raft term, which starts at 1",
@@ -117,9 +128,14 @@ FEATURES = [
         lambda d: d.field("ApiKey") in (8, 9, 18, 28, 35, 42) and d.kafka == d.kontiki + 1,
     ),
     Intended(
-        "Only the version of transactions is negotiated",
+        "Only the versions of transactions and share groups are negotiated",
         "SupportedFeatures|FinalizedFeatures",
         lambda d: only_kafka(d).get("Name") in MISSING_FEATURES,
+    ),
+    Intended(
+        "Level 2 of share groups adds dead letter topics (KIP-1191), which Kontiki refuses",
+        r"(Supported|Finalized)Features.M\w+",
+        lambda d: (d.field("Name"), d.kafka, d.kontiki) == ("share.version", 2, 1),
     ),
     Intended(
         "Kontiki still serves CreateTopics 1, and shows its feature to old clients",
@@ -152,11 +168,6 @@ FEATURES = [
         "Log levels are not configs",
         "ConfigResources",
         lambda d: only_kafka(d).get("ResourceType") == 8,
-    ),
-    Intended(
-        "Nodes decline fetch sessions, as the protocol allows",
-        "Fetch.SessionId",
-        lambda d: d.kontiki == 0,
     ),
     Intended(
         "Only Kafka's brokers send these versions, to each other",
@@ -209,11 +220,6 @@ ACCEPTED = [
         "PartitionResponses.ErrorCode",
         lambda d: d.kafka == 87 and d.batch().get("BaseOffset"),
         diverges=True,
-    ),
-    Intended(
-        "A fetch without a session is a full one, whatever its epoch",
-        "Fetch.ErrorCode",
-        lambda d: (d.kafka, d.kontiki, d.request["SessionId"]) == (70, 0, 0),
     ),
     Intended(
         "Every version can ask for the special offsets below -2",
@@ -380,6 +386,62 @@ REFUSED = [
     ),
 ]
 
+# Differences in share groups that do not reach a program.
+SHARES = [
+    Intended(
+        "A partition without an error or an acknowledgement says nothing, and may be omitted",
+        "Share(Fetch|Acknowledge).Responses",
+        lambda d: (
+            (topic := only_kafka(d) or only_kontiki(d))
+            and not any(it["ErrorCode"] for it in topic["Partitions"])
+            and not d.request["Topics"][0]["Partitions"][0]["AcknowledgementBatches"]
+        ),
+    ),
+    Intended(
+        "Clients read the leader only after an error that says that it has changed",
+        r"Share\w+.Responses.Partitions.CurrentLeader.Leader(Id|Epoch)",
+        lambda d: (d.kafka, d.kontiki) == (0, -1) and d.field("ErrorCode") not in (6, 74),
+    ),
+    Intended(
+        "A group's epoch only orders its changes, and starts with its first member",
+        "ShareGroupDescribe.Groups.(Group|Assignment)Epoch",
+        lambda d: d.kafka > 0 == d.kontiki and not d.field("Members"),
+    ),
+    Intended(
+        "A group has a partition from its first fetch on. Until then, Kafka lists no offset",
+        "DescribeShareGroupOffsets.Groups.Topics",
+        lambda d: (
+            (topic := only_kafka(d))
+            and d.request["Groups"][0]["Topics"] is None
+            and all(it["StartOffset"] == -1 for it in topic["Partitions"])
+        ),
+    ),
+    Intended(
+        "An empty group id or partition list causes an exception in Kafka; Kontiki finds nothing",
+        "DescribeShareGroupOffsets.Groups.ErrorCode",
+        lambda d: (
+            (d.kafka, d.kontiki) == (-1, 0)
+            and (not d.field("GroupId") or "'Partitions': []" in str(d.request))
+        ),
+    ),
+    Intended(
+        "Kafka reports the start that it has stored, which is unset at first and then trails",
+        "DescribeShareGroupOffsets.Groups.Topics.Partitions.(StartOffset|Lag)",
+        lambda d: (
+            d.scenario == "share_records"
+            and d.kafka < d.kontiki
+            and (d.path.endswith("StartOffset") or d.field("StartOffset") == -1)
+        ),
+    ),
+    Intended(
+        "Both refuse to acknowledge a record that was never delivered, which no client tries",
+        r"Share\w+.Responses.Partitions.(Acknowledge)?ErrorCode",
+        lambda d: (
+            d.kontiki == 121 and (d.kafka == 3 or "past acquired records" in str(d.parents[0][0]))
+        ),
+    ),
+]
+
 # Decisions that docs/reference/kafka.md explains.
 DESIGN = [
     Intended(
@@ -523,4 +585,4 @@ DESIGN = [
     ),
 ]
 
-INTENDED = OWN_VALUES + FEATURES + ACCEPTED + REFUSED + DESIGN
+INTENDED = OWN_VALUES + FEATURES + ACCEPTED + REFUSED + SHARES + DESIGN

@@ -1,7 +1,7 @@
 """Scenarios that write and read records, with and without transactions."""
 
 from _kafka_conditions import DAY_MS, NOW_MS
-from _kafka_run import scenario, side, until
+from _kafka_run import scenario, side, slow_scenario, until
 from _kafka_wire import CONTROL, TRANSACTIONAL
 
 CONFIGS = [
@@ -161,6 +161,68 @@ def records(run):
     steps += [epoch_end, delete_records, describe_producers]
     for step in [produce_plain] * 2 + run.random.choices(steps, k=24):
         step(run, producer)
+
+
+class FetchSession:
+    """A consumer whose fetches name only what has changed (KIP-227)."""
+
+    def __init__(self, run):
+        self.run, self.version = run, run.version("Fetch", 7)
+        self.topic, self.id, self.epoch = run.create_topic("a", 3), 0, 0
+
+    def topics(self, indexes):
+        run = self.run
+        partitions = [
+            {"Partition": it, "FetchOffset": run.usually(run.pick(0, 1), 1_000)}
+            | {"PartitionMaxBytes": 1 << 20}
+            for it in indexes
+        ]
+        return [run.topic(self.topic) | {"Partitions": partitions}] if indexes else []
+
+    def send(self, version=None, **changes):
+        request = {"SessionId": self.id, "SessionEpoch": self.epoch} | changes
+        response = self.run.call("Fetch", version or self.version, **request)
+        if response["ErrorCode"] == 0:
+            self.id = response["SessionId"]
+            self.epoch = request["SessionEpoch"] + 1 if self.id else 0
+
+    def open(self):
+        self.send(SessionEpoch=0, Topics=self.topics(self.run.usually([0, 1], [0, 9], [])))
+
+    def poll(self, **request):
+        self.send(**request) if self.id else self.open()
+
+    def change(self):
+        self.poll(Topics=self.topics(self.run.some(0, 1, 2)))
+
+    def forget(self):
+        forgotten = self.run.topic(self.topic) | {"Partitions": self.run.some(0, 1, 2, 9)}
+        self.poll(ForgottenTopicsData=[forgotten])
+
+    def write(self):
+        run = self.run
+        produce(run, self.topic, {run.pick(0, 1, 2): [batch(run, is_plain=True)]}, 12)
+        self.poll()
+
+    def send_invalid(self):
+        # Versions from 13 on name topics by id, and a session cannot mix the two kinds.
+        other = {"version": 12 if self.version >= 13 else 13}
+        epochs = [{"SessionEpoch": it} for it in (self.epoch + 1, max(self.epoch - 1, 1), -2)]
+        self.poll(**self.run.pick(*epochs, {"SessionId": 77}, {"SessionId": 0}, other))
+
+    def close(self):
+        closed = {"SessionId": self.id, "SessionEpoch": self.epoch or 1}
+        self.send(SessionEpoch=-1, Topics=self.topics(self.run.pick([], [0])))
+        self.send(**closed)
+
+
+@slow_scenario
+def fetch_session(run):
+    it = FetchSession(run)
+    it.open()
+    steps = [it.poll, it.change, it.write] * 2 + [it.forget, it.send_invalid] * 2
+    for step in run.random.choices([*steps, it.open, it.close], k=30):
+        step()
 
 
 class Producer:

@@ -28,9 +28,14 @@ BARRIERS = count(1_000_000)
 SCENARIOS = []
 
 
-def scenario(function):
+def scenario(function, period=2):
+    """Registers a scenario. Unless it is selected by name, it gets one in `period` seeds."""
+    function.period = period
     SCENARIOS.append(function)
     return function
+
+
+slow_scenario = partial(scenario, period=10)
 
 
 class Pair(NamedTuple):
@@ -134,13 +139,16 @@ class Run:
             pair.kafka.close()
             pair.kontiki.close()
 
+    def record(self, api, version, request):
+        self.is_unusual = False
+        self.servers.sent.add((api, version))
+        self.history.append(f"{api} v{version} {request}")
+
     def send(self, api, version=None, client="main", **request):
         """Sends a request. Returns a function that compares the responses."""
         version = self.version(api) if version is None else version
         request = codec(api + "Request", version).complete(request)
-        self.is_unusual = False
-        self.servers.sent.add((api, version))
-        self.history.append(f"{api} v{version} {request}")
+        self.record(api, version, request)
         for index, connection in enumerate(self.client(client)):
             connection.send(api, version, side(request, index))
 
