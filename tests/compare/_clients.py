@@ -150,7 +150,8 @@ class JavaTools:
 
     @classmethod
     def lint(cls) -> None:
-        for tool, artifacts in cls.ARTIFACTS.items():
+        sources = {f"Repeat{tool}.java": it for tool, it in cls.ARTIFACTS.items()}
+        for name, artifacts in (sources | {"Consumers.java": KAFKA_TOOLS}).items():
             program, *class_path = java(artifacts)
             options = [
                 "-J-XX:TieredStopAtLevel=1",
@@ -158,7 +159,7 @@ class JavaTools:
                 "-d",
                 str(CACHE / "lint"),
             ]
-            source = HERE / f"Repeat{tool}.java"
+            source = HERE / name
             run(
                 f"{program}c",
                 *class_path,

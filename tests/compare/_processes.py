@@ -115,6 +115,12 @@ def proportional_mib(pids: Iterable[int]) -> float:
     return sum(int(it.partition("\nPss:")[2].split()[0]) for it in totals) / 1024
 
 
+def anonymous_mib(pids: Iterable[int]) -> float:
+    """Returns the total resident memory that no file backs."""
+    totals = (Path(f"/proc/{pid}/status").read_text() for pid in pids)
+    return sum(int(it.partition("\nRssAnon:")[2].split()[0]) for it in totals) / 1024
+
+
 def disk_bytes(folder: Path) -> int:
     total = 0
     for parent, _, names in os.walk(folder):
