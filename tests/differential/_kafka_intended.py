@@ -434,6 +434,21 @@ SHARES = [
         ),
     ),
     Intended(
+        "The member of a deleted group joins again, instead of failing",
+        "ShareGroupHeartbeat.ErrorCode",
+        lambda d: (d.kafka, d.kontiki) == (69, 25) and "missing" in d.request["GroupId"],
+    ),
+    Intended(
+        "Kafka ignores a second acknowledgement below the start offset; Kontiki refuses any",
+        r"Share\w+.Responses.Partitions.(Acknowledge)?ErrorCode",
+        lambda d: (d.kafka, d.kontiki) == (0, 121) and is_acknowledged_again(d),
+    ),
+    Intended(
+        "A group that has never fetched from a topic has no offsets to delete",
+        "DeleteShareGroupOffsets.Responses.(ErrorCode|TopicId)",
+        lambda d: d.scenario == "share_group" and d.kontiki in (3, NO_ID),
+    ),
+    Intended(
         "Both refuse to acknowledge a record that was never delivered, which no client tries",
         r"Share\w+.Responses.Partitions.(Acknowledge)?ErrorCode",
         lambda d: (

@@ -142,8 +142,11 @@ impl Session {
         let after = after.as_ref().map(|(topic, partition)| (topic.as_str(), *partition));
         let all = self.share_progress(group, &|topic, at| Some((topic, at)) > after).await?;
         let more = all.len() > bounds::PARTITIONS_MAX;
+        // Clients take an offset without a time for none.
+        let committed_ms = self.time_ms();
         let lag = |Progress { topic, at, start, end, waiting, oldest_ms, .. }| {
-            let committed = Some(CommittedOffset { offset: start, ..CommittedOffset::default() });
+            let committed =
+                Some(CommittedOffset { offset: start, committed_ms, ..CommittedOffset::default() });
             let position = Position { topic, partition: at.partition, committed };
             let mut lag = Lag::counted(position, (start, end), waiting);
             lag.oldest_ms = oldest_ms;
