@@ -439,11 +439,6 @@ SHARES = [
         lambda d: (d.kafka, d.kontiki) == (69, 25) and "missing" in d.request["GroupId"],
     ),
     Intended(
-        "Kafka ignores a second acknowledgement below the start offset; Kontiki refuses any",
-        r"Share\w+.Responses.Partitions.(Acknowledge)?ErrorCode",
-        lambda d: (d.kafka, d.kontiki) == (0, 121) and is_acknowledged_again(d),
-    ),
-    Intended(
         "A group that has never fetched from a topic has no offsets to delete",
         "DeleteShareGroupOffsets.Responses.(ErrorCode|TopicId)",
         lambda d: d.scenario == "share_group" and d.kontiki in (3, NO_ID),

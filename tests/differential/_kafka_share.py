@@ -301,7 +301,9 @@ class Member:
 
     def acknowledge_invalid(self):
         run, held = self.run, min(self.held, default=0)
-        free = run.pick(*(it for it in range(max(self.held, default=0) + 3) if it not in self.held))
+        # Kafka ignores the offsets below the group's start, and Kontiki refuses them too.
+        offsets = range(held, max(self.held) + 3) if self.held else [1_000]
+        free = run.pick(*(it for it in offsets if it not in self.held))
         batches = run.pick(
             *[[acknowledgement(free, free, [run.pick(ACCEPT, RELEASE)])]] * 4,
             [acknowledgement(held + 1, held, [ACCEPT])],
