@@ -444,6 +444,12 @@ SHARES = [
         lambda d: d.scenario == "share_group" and d.kontiki in (3, NO_ID),
     ),
     Intended(
+        "A negative partition causes an exception in Kafka; Kontiki refuses only that partition",
+        "AlterShareGroupOffsets.ErrorCode",
+        lambda d: (d.kafka, d.kontiki) == (-1, 0) and "'PartitionIndex': -1" in str(d.request),
+        diverges=True,
+    ),
+    Intended(
         "Both refuse to acknowledge a record that was never delivered, which no client tries",
         r"Share\w+.Responses.Partitions.(Acknowledge)?ErrorCode",
         lambda d: (
