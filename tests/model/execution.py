@@ -15,6 +15,7 @@ import offsets
 import projector
 import queue_readers
 import schemas  # noqa: F401 (registers operations)
+import shares
 import topic_readers
 import topic_writers
 import units  # noqa: F401 (registers operations)
@@ -77,6 +78,7 @@ def check_everything(world: World) -> None:
     for name in world.topics:
         topic_readers.consume(world, name)
         topic_readers.look_up(world, name)
+        shares.drain(world, name)
     if world.store:
         events.read_store(world)
         for stream in list(world.store.streams):
@@ -91,6 +93,7 @@ def delete_everything(world: World) -> None:
         topic_writers.end_transaction(world, producer, commit=False)
     world.producers.clear()
     events.delete_store(world)
+    shares.delete_group(world)
     for feed in world.feeds.values():
         native.delete_feed(feed.name, missing_ok=True)
     for arn in world.sns_topics:

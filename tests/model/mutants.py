@@ -42,7 +42,8 @@ MUTANTS = (
 
 def plan_for(mutant: Mutant, seed: int) -> list[Step]:
     areas = {area for it in OPERATIONS.values() for area in it.areas}
-    without = (areas - set(mutant.areas.split())) | {"move"}
+    inserted = {name for name, it in OPERATIONS.items() if it.inserted}
+    without = (areas - set(mutant.areas.split())) | inserted
     return draw_plan(Draw(seed, frozenset(without)), STEPS)
 
 

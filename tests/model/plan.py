@@ -152,10 +152,10 @@ def with_insertions(draw: Draw, steps: list[Step]) -> list[Step]:
     draw.random = random.Random(f"insertions {draw.seed}")
     inserted = {name: it for name, it in sorted(OPERATIONS.items()) if it.inserted}
     has_objects = bool(draw.areas & {"topics", "queues", "events"})
-    result = []
-    for step in steps:
-        result.append(step)
-        for name, it in inserted.items():
-            if draw.chance(it.inserted, name) and has_objects:
-                result.append(Step(name, it.draw(draw)))
-    return result
+    for name, it in inserted.items():
+        earlier, steps = steps, []
+        for step in earlier:
+            steps.append(step)
+            if draw.chance(it.inserted, name) and has_objects and it.areas <= draw.areas:
+                steps.append(Step(name, it.draw(draw)))
+    return steps

@@ -14,6 +14,16 @@ from values import Payload
 CLOCK_DIFFERENCE_S = 0.1
 
 
+@dataclass(frozen=True)
+class Shared:
+    """A delivery to a share group, and the member's acknowledgement."""
+
+    count: int
+    outcome: str
+    # An acknowledgement can take effect although its member gets an error.
+    is_confirmed: bool
+
+
 @dataclass
 class Record:
     offset: int
@@ -29,6 +39,8 @@ class Record:
     # The bounds of its append time, by the clock of the test.
     earliest_s: float = 0
     latest_s: float = 0
+    # Its last delivery to the share group.
+    shared: Shared | None = None
 
     def precedes(self, other: "Record") -> bool:
         return self.latest_s + CLOCK_DIFFERENCE_S < other.earliest_s
@@ -92,6 +104,8 @@ class Topic:
     partitions: list[Partition]
     # The end of the previous operation, by the clock of the test.
     settled_s: float = 0
+    # Whether the share group has read it.
+    is_shared: bool = False
 
     def has_policy(self, policy: str) -> bool:
         return policy in self.settings["cleanup_policy"].split(",")

@@ -57,6 +57,7 @@ class World:
         self.store: Store | None = None
         self.sns_topics: list[str] = []
         self.has_read_model = False
+        self.has_share_group = False
 
     def detach(self, name: str) -> None:
         """Prepares the deletion of an object, which takes its bindings with it."""
