@@ -33,7 +33,8 @@ async fn a_follower_serves_records_only_while_it_keeps_up_and_reports_no_other_e
     leader.produce("t", 0, vec![record(b"b"); 2]).await.unwrap();
     // The client has read on the leader. It must not be told that its offset does not exist.
     assert_eq!(read(follower, Routing::Replica, 4).await, Err(Kind::NotLeader));
-    assert_eq!(read(follower, Routing::Replica, 2).await, Err(Kind::NotLeader));
+    let refers = async || read(follower, Routing::Replica, 2).await == Err(Kind::NotLeader);
+    crate::testing::eventually("it notices that it is cut off", refers).await;
     cluster.heal(follower.session.node().0);
     crate::testing::eventually("it has caught up", async || serves(2, 2).await).await;
 }

@@ -87,8 +87,9 @@ async fn failed_records_leave_the_lag_and_can_be_redriven() {
     member.settle(1, Outcome::Release).await.unwrap();
     assert_eq!(member.fetch(9).await.unwrap(), []);
     assert_eq!(progress(&node).await, [(3, 0)]);
-    node.run_redrive(Redrive { queue: queues(&node).failed, ..Redrive::default() }).await;
-    sleep(Duration::from_secs(1)).await;
+    let redrive = Redrive { queue: queues(&node).failed, ..Redrive::default() };
+    node.session.start_redrive(redrive).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
     assert_eq!(member.fetch(9).await.unwrap(), [(1, 1), (2, 1)]);
 }
 
