@@ -2,7 +2,7 @@
 //!
 //! `leaders` provides leader hints for clients that sent a request to a non-leader.
 
-pub(crate) mod fetch;
+mod fetch;
 mod init_producer_id;
 mod leaders;
 mod list_offsets;

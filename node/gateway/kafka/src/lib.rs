@@ -9,6 +9,7 @@
 //! | `data` | records: metadata, produce, fetch, offsets |
 //! | `groups` | consumer groups |
 //! | `share` | share groups |
+//! | `sessions` | fetch sessions and share sessions |
 //! | `transactions` | transactions |
 //! | `admin` | topic, config, cluster and security administration |
 //!
@@ -44,6 +45,7 @@ mod login;
 mod operations;
 pub mod options;
 mod retired;
+mod sessions;
 mod share;
 mod table;
 #[cfg(test)]
@@ -64,7 +66,7 @@ pub use self::admin::{check_stored_config, mirror_spec};
 pub use self::connection::{Socket, serve_connection};
 use self::failed_batches::FailedBatches;
 pub use self::options::Options;
-use self::share::session::ShareSessions;
+use self::sessions::share::ShareSessions;
 use self::topic_id::ClusterId;
 use self::transactions::connections::ProducerConnections;
 
@@ -100,7 +102,7 @@ impl Gateway {
             producers,
             failed_batches,
             shares: Arc::default(),
-            fetch_session_room: Arc::new(Semaphore::new(data::fetch::session::PARTITIONS_MAX)),
+            fetch_session_room: Arc::new(Semaphore::new(sessions::fetch::PARTITIONS_MAX)),
         })
     }
 

@@ -1,4 +1,4 @@
-//! The share group APIs (KIP-932), one file per API. `session` has the members' share sessions.
+//! The share group APIs (KIP-932), one file per API. `session` advances share sessions.
 //!
 //! Any node serves any partition, so records that a member holds can still be acknowledged after
 //! the partition's leader has changed.
@@ -8,7 +8,7 @@ mod describe;
 mod fetch;
 mod heartbeat;
 mod offsets;
-pub(crate) mod session;
+mod session;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;

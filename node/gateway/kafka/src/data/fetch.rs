@@ -1,12 +1,11 @@
 //! `Fetch`: returns record batches as stored.
 //!
 //! `response` encodes the response; `chunked` splits fetches that exceed the broker's partition
-//! limit; `session` omits unchanged partitions; `rack` sends a client to a nearer replica.
+//! limit; `rack` sends a client to a nearer replica.
 
 mod chunked;
-pub(crate) mod rack;
+mod rack;
 mod response;
-pub(crate) mod session;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -47,7 +46,7 @@ impl Api for Fetch {
             read_committed: request.isolation_level == READ_COMMITTED,
             ..FetchResult::default()
         };
-        let begun = call.connection.fetch_session().begin(&mut request, call.version);
+        let begun = call.connection.fetch_session().begin(&mut request, call.version >= IDS_SINCE);
         match begun {
             Ok(session_id) => response.session_id = session_id,
             Err(error) => return FetchResult { error: error.code(), ..response },
@@ -68,9 +67,27 @@ impl Api for Fetch {
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             limit.charge(partitions.flat_map(|part| &part.batches).map(Bytes::len).sum());
         }
-        call.connection.fetch_session().finish(&mut response);
+        omit_unchanged(&call, &mut response);
         with_leaders(&call, response)
     }
+}
+
+/// Removes the partitions that have not changed from the response of a fetch session.
+fn omit_unchanged(call: &RequestContext, response: &mut FetchResult) {
+    let (mut session, id) = (call.connection.fetch_session(), response.session_id);
+    response.topics.retain_mut(|topic| {
+        let Some(cached) = session.partitions(id, (topic.name.clone(), topic.id)) else {
+            return true;
+        };
+        topic.partitions.retain(|part| {
+            let Some((_, sent)) = cached.get_mut(&part.index) else { return true };
+            let offsets = [part.high_watermark, part.last_stable, part.log_start];
+            let offsets = part.is_open().then_some(offsets);
+            let has_changed = std::mem::replace(sent, offsets) != offsets;
+            has_changed || offsets.is_none() || !part.batches.is_empty()
+        });
+        !topic.partitions.is_empty()
+    });
 }
 
 /// Returns a result for each partition of the request.

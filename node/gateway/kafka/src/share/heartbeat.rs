@@ -31,7 +31,7 @@ impl Api for ShareGroupHeartbeat {
         let Ok(HeartbeatResponse { epoch, heartbeat_ms, assignment, .. }) = sent else {
             return response;
         };
-        // An assignment changes only with the epoch, so a member that missed a response gets it too.
+        // An assignment changes only with the epoch, so a lost response is made up for.
         let is_needed = epoch != request.member_epoch || request.subscribed_topic_names.is_some();
         let topics = assignment.by_topic().into_iter().map(|(topic, numbers)| {
             TopicPartitions::default()

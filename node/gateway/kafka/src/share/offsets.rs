@@ -8,8 +8,6 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as AlteredPartition,
     AlterShareGroupOffsetsResponseTopic as AlteredTopic,
 };
-use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as DeletedTopic;
-use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as RequestedGroup;
 use kafka_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as DescribedGroup,
     DescribeShareGroupOffsetsResponsePartition as DescribedPartition,
@@ -19,6 +17,7 @@ use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ApiKey,
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    delete_share_group_offsets_response, describe_share_group_offsets_request,
 };
 use kontiki_broker::Error;
 use kontiki_broker::access::{Kind as ResourceKind, Right};
@@ -30,6 +29,9 @@ use super::{Refusal, error_fields};
 use crate::api::{Api, RequestContext};
 use crate::error::code;
 use crate::groups::{check_name_bytes, text};
+
+type DeletedTopic = delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
+type RequestedGroup = describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 
 /// The start offset and the lag in a partition in which a group has no position.
 const UNKNOWN: i64 = -1;

@@ -1,9 +1,8 @@
-//! Share sessions: the partitions that a member reads on this node, and the records that it holds.
-//! A session ends with the connection that has opened it, which releases those records.
+//! Opens, continues and closes share sessions.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
@@ -15,6 +14,7 @@ use uuid::Uuid;
 
 use super::Refusal;
 use crate::api::RequestContext;
+use crate::sessions::share::ShareSession;
 
 /// The epochs of the requests that open and close a session.
 pub(super) const INITIAL_EPOCH: i32 = 0;
@@ -24,28 +24,6 @@ const SESSIONS_MAX: usize = 2_000;
 const PARTITIONS_MAX: usize = 10_000;
 /// Maximum length of a member id, which is a UUID.
 const MEMBER_BYTES_MAX: usize = 36;
-
-struct ShareSession {
-    /// The number of the connection that has opened it.
-    connection: u64,
-    next_epoch: i32,
-    partitions: BTreeSet<TopicPartition>,
-    consumer: Arc<Consumer>,
-}
-
-/// The sessions of a listener, by group and member.
-#[derive(Default)]
-pub(crate) struct ShareSessions(Mutex<HashMap<(String, String), ShareSession>>);
-
-impl ShareSessions {
-    fn lock(&self) -> MutexGuard<'_, HashMap<(String, String), ShareSession>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn close_connection(&self, connection: u64) {
-        self.lock().retain(|_, session| session.connection != connection);
-    }
-}
 
 /// Returns the partition of a topic that exists.
 pub(super) fn partition(

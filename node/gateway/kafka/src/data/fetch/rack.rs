@@ -17,10 +17,6 @@ use crate::data::metadata::broker_id;
 /// have sent it back for a reason that the leader does not see.
 const REDIRECT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The times of a connection's recent redirections, by topic id and partition.
-#[derive(Default)]
-pub(crate) struct Redirections(HashMap<(u64, u32), Instant>);
-
 /// The place of this node relative to the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
@@ -64,7 +60,7 @@ pub(super) fn redirect<'a>(
         found.topics.iter().filter_map(|it| Some((it.topic.as_str(), it.outcome.as_ref().ok()?)));
     let known: HashMap<_, _> = known.filter(|_| !in_rack.is_empty()).collect();
     let (mut recent, now) = (call.connection.redirections(), Instant::now());
-    recent.0.retain(|_, at| now - *at < REDIRECT_INTERVAL);
+    recent.retain(|_, at| now - *at < REDIRECT_INTERVAL);
     for topic in topics {
         let Some((id, partitions)) = known.get(topic.resolved_name.as_str()) else { continue };
         for part in topic.partitions.iter_mut().filter(|part| part.error == 0) {
@@ -72,10 +68,10 @@ pub(super) fn redirect<'a>(
             let Some(info) = info.filter(|it| it.leader == Some(session.node().0)) else {
                 continue;
             };
-            if !recent.0.contains_key(&(*id, info.partition)) {
+            if !recent.contains_key(&(*id, info.partition)) {
                 let in_sync = brokers.replicas_of(*id, info).in_sync;
                 part.preferred_replica = in_sync.into_iter().find(|node| in_rack.contains(node));
-                recent.0.extend(part.preferred_replica.map(|_| ((*id, info.partition), now)));
+                recent.extend(part.preferred_replica.map(|_| ((*id, info.partition), now)));
             }
         }
     }

@@ -36,8 +36,8 @@ async fn a_session_sends_only_changes_and_checks_its_epoch() {
 fn a_full_cache_declines_sessions_until_one_ends() {
     let room = Arc::new(tokio::sync::Semaphore::new(1));
     let open = || {
-        let mut session = crate::data::fetch::session::FetchSession::new(&room);
-        (session.begin(&mut fetch(0).with_session_epoch(0), 12), session)
+        let mut session = crate::sessions::fetch::FetchSession::new(&room);
+        (session.begin(&mut fetch(0).with_session_epoch(0), false), session)
     };
     let first = open();
     assert_eq!((first.0, open().0), (Ok(1), Ok(0)));

@@ -9,12 +9,9 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, TopicName};
+use kafka_protocol::protocol::StrBytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use uuid::Uuid;
-
-use super::IDS_SINCE;
-use super::response::{FetchResult, PartitionResult};
-use crate::groups::text;
 
 /// Maximum number of partitions in all sessions of a listener. Further clients get no session.
 pub(crate) const PARTITIONS_MAX: usize = 250_000;
@@ -25,7 +22,7 @@ const FINAL_EPOCH: i32 = -1;
 const NAME_BYTES_MAX: usize = 512;
 
 /// A partition's request, and the high watermark, last stable offset and log start last sent.
-type Cached = (FetchPartition, Option<[i64; 3]>);
+pub(crate) type Cached = (FetchPartition, Option<[i64; 3]>);
 
 struct Session {
     next_epoch: i32,
@@ -54,9 +51,9 @@ impl FetchSession {
     pub(crate) fn begin(
         &mut self,
         request: &mut FetchRequest,
-        version: i16,
+        uses_ids: bool,
     ) -> Result<i32, ResponseError> {
-        let (epoch, uses_ids) = (request.session_epoch, version >= IDS_SINCE);
+        let epoch = request.session_epoch;
         let is_own = request.session_id == self.id;
         if epoch == FINAL_EPOCH {
             self.current.take_if(|_| is_own);
@@ -97,20 +94,13 @@ impl FetchSession {
         Ok(self.id)
     }
 
-    /// Removes the partitions that have not changed from a response of the session.
-    pub(super) fn finish(&mut self, response: &mut FetchResult) {
-        let Some(session) = self.current.as_mut().filter(|_| response.session_id == self.id) else {
-            return;
-        };
-        response.topics.retain_mut(|topic| {
-            let Some(cached) = session.topics.get_mut(&(topic.name.clone(), topic.id)) else {
-                return true;
-            };
-            topic.partitions.retain(|part| {
-                cached.get_mut(&part.index).is_none_or(|(_, sent)| has_changed(part, sent))
-            });
-            !topic.partitions.is_empty()
-        });
+    /// Returns the partitions of a topic in the session `id`.
+    pub(crate) fn partitions(
+        &mut self,
+        id: i32,
+        topic: (TopicName, Uuid),
+    ) -> Option<&mut BTreeMap<i32, Cached>> {
+        self.current.as_mut().filter(|_| id == self.id)?.topics.get_mut(&topic)
     }
 }
 
@@ -119,7 +109,8 @@ impl Session {
     fn update(&mut self, request: &FetchRequest, room: &Arc<Semaphore>) -> Option<()> {
         for topic in request.topics.iter().filter(|it| !it.partitions.is_empty()) {
             // A copy, because the name would keep its whole request in memory.
-            let name = (topic.topic.len() <= NAME_BYTES_MAX).then(|| text(topic.topic.as_str()))?;
+            let name = (topic.topic.len() <= NAME_BYTES_MAX)
+                .then(|| StrBytes::from_string(topic.topic.to_string()))?;
             let cached = self.topics.entry((name.into(), topic.topic_id)).or_default();
             for requested in &topic.partitions {
                 let requested = requested.clone().with_unknown_tagged_fields(BTreeMap::new());
@@ -153,11 +144,4 @@ fn rotated<T>(mut items: Vec<T>, epoch: i32) -> Vec<T> {
     let first = (turn as usize).checked_rem(items.len()).unwrap_or(0);
     items.rotate_left(first);
     items
-}
-
-/// Whether the client needs this partition's result, which is then recorded as `sent`.
-fn has_changed(part: &PartitionResult, sent: &mut Option<[i64; 3]>) -> bool {
-    let is_plain = part.error == 0 && part.preferred_replica.is_none();
-    let offsets = is_plain.then_some([part.high_watermark, part.last_stable, part.log_start]);
-    std::mem::replace(sent, offsets) != offsets || !is_plain || !part.batches.is_empty()
 }

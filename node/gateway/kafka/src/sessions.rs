@@ -1,0 +1,4 @@
+//! The state that consumers keep on a node between their requests.
+
+pub(crate) mod fetch;
+pub(crate) mod share;
