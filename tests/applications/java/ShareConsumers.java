@@ -112,9 +112,10 @@ record ShareConsumers(ShareClients clients, Producer<String, String> producer) {
                 "rejected", List.of(REJECT),
                 "released", List.of(RELEASE, ACCEPT)));
     var sent = new TreeMap<String, List<?>>();
+    long sentMs = System.currentTimeMillis() - 60_000;
     for (var key : plans.keySet()) {
       var value = key.equals("rejected") ? null : key;
-      var record = new ProducerRecord<>("outcomes", 0, 1_700_000_000_000L, key, value, HEADERS);
+      var record = new ProducerRecord<>("outcomes", 0, sentMs, key, value, HEADERS);
       sent.put(key, fields(producer.send(record).get().offset(), record));
     }
     try (var member = clients.joinExplicitly("outcomes")) {
