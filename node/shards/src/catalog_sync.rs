@@ -128,7 +128,7 @@ impl Node {
         }
     }
 
-    /// Returns whether a replica applies all that its leader has committed by now, before `deadline`.
+    /// Whether a replica applies all that its leader has committed by now, before `deadline`.
     #[boxed]
     pub async fn catches_up(&self, replica: &Shard, deadline: Instant) -> bool {
         let index = self.commit_index(replica.id(), BarrierRequest::default(), deadline).await;

@@ -71,8 +71,8 @@ impl ReadContext<'_> {
         self.check_corruption(found).await
     }
 
-    /// Waits until this leader has applied all that is committed. With a slow disk, it can be behind
-    /// a follower from which a client has read.
+    /// Waits until this leader has applied all that is committed. With a slow disk, it can be
+    /// behind a follower from which a client has read.
     pub async fn barrier(&self) -> Result<(), Error> {
         let shard = self.replica.id();
         let barrier = tokio::time::timeout_at(self.deadline, self.replica.read_barrier()).await;

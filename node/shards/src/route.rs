@@ -53,8 +53,8 @@ pub enum Routing {
     Forward,
     /// Fail with [`Kind::NotLeader`] and a leader hint.
     LeaderOnly,
-    /// Only for fetches: read this node's replica if it keeps up with its leader, and otherwise fail
-    /// like [`LeaderOnly`](Self::LeaderOnly).
+    /// Only for fetches: read this node's replica if it keeps up with its leader, and otherwise
+    /// fail like [`LeaderOnly`](Self::LeaderOnly).
     Replica,
 }
 

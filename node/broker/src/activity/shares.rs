@@ -1,4 +1,4 @@
-//! The lag of share groups: the records in their queues, and those that their feeds have not copied.
+//! The lag of share groups: the records in their queues, and those that are not copied yet.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::PoisonError;

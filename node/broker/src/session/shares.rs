@@ -32,7 +32,7 @@ impl Session {
         self.services.feeds.share_settings(group)
     }
 
-    /// Returns the names of a share group's queues for a partition, if the client may see its topic.
+    /// Returns the names of a share group's queues for a partition of a visible topic.
     #[must_use]
     pub fn share_queues(&self, group: &str, topic: &str, partition: u32) -> Option<QueueNames> {
         let names =

@@ -73,8 +73,8 @@ fn is_partial_vhost_prefix(prefix: &str) -> bool {
         && host::NATIVE_PREFIX.starts_with(prefix)
 }
 
-/// Whether this is the name of a share group's queue or feed. Any reader of a topic can cause such copies of
-/// its records, so only a rule that names them grants more than `Describe`.
+/// Whether this is the name of a share group's queue or feed. Any reader of a topic can cause such
+/// copies of its records, so only a rule that names them grants more than `Describe`.
 fn is_share_copy(kind: Kind, name: &str) -> bool {
     matches!(kind, Kind::Queue | Kind::Subscription | Kind::Topic)
         && name.starts_with(SharePartition::PREFIX)

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use kontiki_shards::discards::Reason;
-use kontiki_shards::{CatalogCopy, Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{CatalogCopy, Code, Error, Kind, Node, PartitionLocation};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::queue::{QueueSettings, Reply};
 use kontiki_storage::id::{PartitionId, TopicId};
-
-use crate::state::Queues;
 
 /// Returns a queue's location and settings.
 ///
@@ -80,15 +78,18 @@ pub fn queue_error(name: &str, error: Error) -> Error {
     error.about(format_args!("queue {name}"))
 }
 
-impl Queues {
-    /// Counts the `messages` of a send if it has failed because their queue is full.
-    pub(crate) fn count_if_full(&self, location: PartitionLocation, error: &Error, messages: u32) {
-        if !FULL_CODES.contains(&error.code) {
-            return;
-        }
-        let name = self.node.catalog.read(|it| Some(it.topic(location.topic)?.name.clone()));
-        self.node.discards.record(Reason::QueueFull, &name.unwrap_or_default(), messages.into());
+/// Counts the `messages` of a send if it has failed because their queue is full.
+pub(crate) fn count_if_full(
+    node: &Node,
+    location: PartitionLocation,
+    error: &Error,
+    messages: u32,
+) {
+    if !FULL_CODES.contains(&error.code) {
+        return;
     }
+    let name = node.catalog.read(|it| Some(it.topic(location.topic)?.name.clone()));
+    node.discards.record(Reason::QueueFull, &name.unwrap_or_default(), messages.into());
 }
 
 /// The codes of `Rejection::QueueFull` and `Rejection::QueueBytesExceeded`.

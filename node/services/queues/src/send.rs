@@ -29,6 +29,7 @@ use crate::aliases;
 use crate::batcher::{BatchTask, BatchedCall};
 use crate::calls::{SendCall, SendOptions};
 use crate::limits::{ID_BYTES_MAX, check_count};
+use crate::lookup::count_if_full;
 use crate::lookup::queue_error;
 use crate::messages::message::{
     DEDUPLICATION, DELIVER_AT, EXPIRES_AT, GROUP, NewMessage, PRIORITY, SENT_AT, SendOutcome,
@@ -329,7 +330,7 @@ async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(S
     });
     let (mut calls, mut errors) = (Vec::new(), Vec::new());
     for (call, error) in failed {
-        queues.count_if_full(location, &error, call.count());
+        count_if_full(&queues.node, location, &error, call.count());
         if spills && error.kind == Kind::Throttled && may_be_message_error(&error) {
             calls.push(call);
             errors.push(error);

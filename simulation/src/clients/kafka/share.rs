@@ -1,9 +1,9 @@
-//! Members of a share group that reads the committed records of the input. They use any node, release
-//! or abandon some records, and send no heartbeats, because leases do not depend on membership.
+//! Members of a share group that reads the committed records of the input. They use any node,
+//! release or abandon some records, and send no heartbeats, which leases do not depend on.
 
 use std::time::Duration;
 
-use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_request as describe;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -163,7 +163,7 @@ impl Member {
     }
 
     async fn lags(&mut self) -> Result<Vec<i64>, Failure> {
-        let group = DescribeShareGroupOffsetsRequestGroup::default().with_topics(None);
+        let group = describe::DescribeShareGroupOffsetsRequestGroup::default().with_topics(None);
         let group = group.with_group_id(GroupId(text(GROUP)));
         let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
         let target = Target::GroupCoordinator(GROUP.to_owned());

@@ -54,7 +54,7 @@ impl Api for Fetch {
         let client_id = call.client_id.as_deref().unwrap_or_default();
         let limit = call.session.rate_limit(client_id, Traffic::Fetch);
         if let Some(limit) = &limit {
-            // As in Kafka, a client above its quota gets only the throttle time, and no new session.
+            // As in Kafka, a client above its quota gets the throttle time, and no new session.
             if call.throttle_ms > 0 && !limit.charge(0).is_zero() {
                 let session_id = if request.session_epoch > 0 { response.session_id } else { 0 };
                 return FetchResult { session_id, ..response };

@@ -1,5 +1,5 @@
-//! Fetch sessions (KIP-227). A request names only the partitions that it changes, and a response only
-//! those that have changed. A connection has at most one session, which ends with it.
+//! Fetch sessions (KIP-227). A request names only the partitions that it changes, and a response
+//! only those that have changed. A connection has at most one session, which ends with it.
 //!
 //! Memory: about 200 bytes for each partition, of which a listener caches [`PARTITIONS_MAX`].
 

@@ -154,8 +154,8 @@ impl Source {
         }
     }
 
-    /// Returns the offsets from the end of the expired records to that of the readable ones; `None` if
-    /// the partition is not created yet, or deleted. Fails while it is moving.
+    /// Returns the offsets from the end of the expired records to that of the readable ones;
+    /// `None` if the partition is not created yet, or deleted. Fails while it is moving.
     pub(crate) async fn range(
         &self,
         reading: &ReadContext<'_>,
@@ -175,7 +175,7 @@ impl Source {
         }))
     }
 
-    /// Whether the feed also copies open and aborted transactions, as a share group does by default.
+    /// Whether the feed also copies open and aborted transactions, as share groups do by default.
     fn is_uncommitted(&self, node: &Node) -> bool {
         let Some(share) = self.row.share() else { return false };
         !node.catalog.read(|it| share::Settings::of(it, &share.group).is_read_committed)

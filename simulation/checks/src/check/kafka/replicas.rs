@@ -4,7 +4,7 @@ use crate::check::{Check, Evidence, Violation};
 use crate::history::kafka::KafkaCall;
 use crate::history::{Call, Outcome};
 
-/// Checks the errors of reads from leaders and followers. The workload's topics never delete their start.
+/// Checks the errors of reads from any replica. The workload's topics never delete their start.
 pub const KAFKA_REPLICAS_KEEP_OFFSETS: Check = Check {
     name: "kafka_replicas_keep_offsets",
     guarantee: "no replica reports an offset as out of range that a consumer has reached",

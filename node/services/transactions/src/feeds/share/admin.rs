@@ -108,7 +108,7 @@ impl Plan {
         let has_feed = catalog.subscription_named(&self.name).is_some();
         if has_feed && catalog.topic_named(&self.name).is_none() {
             let detail = format!(
-                "queue {:?} was deleted with the group's waiting records: reset the group's offsets",
+                "queue {:?} was deleted with its waiting records: reset the group's offsets",
                 self.name
             );
             return Err(Error::new(Kind::Conflict, Code::POSITION_CHANGED, detail));

@@ -99,7 +99,7 @@ impl Feeds {
         })
     }
 
-    /// Deletes the copies of deleted records from a queue, so that they need no member to fetch them.
+    /// Deletes the copies of deleted records from a queue, which may have no consumer.
     async fn sweep(&self, target: &Target, deleted: Deleted) -> Result<(), Error> {
         let Target { name, topic, partition, .. } = target;
         // Usually the first message is newer already.

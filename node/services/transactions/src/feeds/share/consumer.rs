@@ -258,7 +258,7 @@ impl Consumer {
             // Java's client does not show the reason.
             let is_lasting = !is_transient(error) && error.kind != Kind::NotFound;
             if is_lasting && !self.has_warned.swap(true, Ordering::Relaxed) {
-                tracing::warn!(group = ?self.group, ?at, %error, "a share group cannot get records");
+                tracing::warn!(group = ?self.group, ?at, %error, "share group gets no records");
             }
             sleep(FAILURE_DELAY).await;
         }
@@ -411,8 +411,8 @@ impl Consumer {
             settlements.extend(held.map(|(_, (receipt, _))| (receipt.clone(), action)));
             if *outcome != Outcome::Gap && (settlements.len() - before) as u64 <= last - first {
                 let detail = format!(
-                    "the member does not hold all records at offsets {first} to {last}: their locks \
-                     may have expired, so process them within share.record.lock.duration.ms"
+                    "the member does not hold all records at offsets {first} to {last}: their \
+                     locks may have expired, so process them within share.record.lock.duration.ms"
                 );
                 return Err(Error::new(Kind::Conflict, Code::INVALID_RECEIPT, detail));
             }
