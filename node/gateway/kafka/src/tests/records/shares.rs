@@ -41,7 +41,11 @@ fn share_fetch(member: &str, topic: Uuid, epoch: i32, accepted: &[i64]) -> Share
 async fn records_arrive_unchanged_and_a_closed_connection_releases_them() {
     let (node, mut one) = setup().await;
     let id = join(&mut one, "one").await;
-    produce_batch(&mut one, 9, batch(&["a", "b"], Compression::Lz4, None)).await;
+    let (mut builder, now_ms) =
+        (BatchBuilder::new(Limits::default()), crate::tests::node::now_ms());
+    builder.push(now_ms, Some(b"key"), None, &[Header::new("color", "red")]).unwrap();
+    builder.push(now_ms - 5, None, Some(b"value"), &[]).unwrap();
+    produce_batch(&mut one, 9, builder.finish(Compression::Lz4, None).unwrap().into_bytes()).await;
     let offset = kontiki_broker::groups::offsets::Offset {
         topic: TOPIC.to_owned(),
         partition: 0,
