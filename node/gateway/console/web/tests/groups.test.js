@@ -1,6 +1,8 @@
 // Who is behind? Groups with members and lag by partition, and offset resets with a preview.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import { test } from 'node:test';
 import { check, eventually, MARKUP, useCluster } from './fixture.js';
 
@@ -130,4 +132,27 @@ test('a group is deleted after a confirmation', async (t) => {
   await button(page.getByRole('dialog'), 'Delete group').click();
   await page.getByRole('heading', { name: 'Consumer groups' }).waitFor();
   await eventually(() => assert.ok(!names().includes(MARKUP)));
+});
+
+/** Starts a share group at offset 0 of `orders/0`, with Kafka's AlterShareGroupOffsets. */
+async function createShareGroup(t, group) {
+  const text = (it) => [it.length + 1, ...Buffer.from(it)];
+  const header = [0, 91, 0, 0, 0, 0, 0, 1, 0, 0, 0];
+  // The partition, the offset, and the empty tags of the partition, the topic and the request.
+  const request = [...header, ...text(group), 2, ...text('orders'), 2, ...Array(15).fill(0)];
+  const socket = connect(cluster.port('kafka', 1), '127.0.0.1');
+  t.after(() => socket.destroy());
+  socket.write(Buffer.from([0, 0, 0, request.length, ...request]));
+  await once(socket, 'data');
+}
+
+test('a share group links to its waiting and failed records', async (t) => {
+  await createShareGroup(t, 'mail');
+  const page = await cluster.open(t, '/group?name=mail');
+  const failed = page.getByRole('region', { name: 'Failed records by topic' });
+  await failed.getByRole('link', { name: /\.failed$/ }).waitFor();
+  await failed.getByRole('cell', { name: '0', exact: true }).waitFor();
+  await check(page, 'group-share');
+  await page.getByRole('link', { name: /^kontiki\.share\.mail\.orders\.\d+\.0$/ }).click();
+  await page.getByRole('heading', { name: /^Queue kontiki\.share\.mail/ }).waitFor();
 });
