@@ -52,6 +52,7 @@ def use(bootstrap: str, backups: Path, done: Event) -> None:
     kontiki("topic", "create", "letters", "--if-not-exists")
     kontiki("subscription", "create", "audit", "letters")
     kontiki("queue", "create", "jobs")
+    kontiki("queue", "create", "latest", "--set=length_max=1", "--set=overflow=drop-head")
     while not done.is_set():
         if not any(backups.glob("*/manifest.json")):
             kontiki("backup", "create", str(backups))
@@ -59,6 +60,7 @@ def use(bootstrap: str, backups: Path, done: Event) -> None:
         kontiki("consume", "letters", "--until-end", "--group=a", "--from=earliest")
         kontiki("queue", "send", "jobs", "resize photo 7")
         kontiki("queue", "receive", "jobs", "--ack")
+        kontiki("queue", "send", "latest", "price 7")
 
 
 def scrape_config(release: str, monitor: Object, cluster: DevCluster) -> Object:
@@ -159,7 +161,10 @@ def looks_healthy(prometheus: str, chosen: dict[str, str]) -> set[str]:
         step = panel["fieldConfig"]["defaults"]["thresholds"]["steps"][-1]
         if panel["type"] == "stat" and step["color"] == "red":
             query = f"({query}) < {step['value']}"
-        elif " unless on () " not in query and panel["type"] != "table":
+        elif panel["type"] == "table":
+            # The other rows are alerts, which begin to fire some minutes after the start.
+            query = f"({query}) == 0"
+        elif " unless on () " not in query:
             continue
         if ask(prometheus, query):
             titles.add(title)
