@@ -32,7 +32,7 @@ pub(super) fn add_lag(
         let name = &feed.subscription;
         let share = services.node.catalog.read(|it| it.subscription_named(name)?.share().cloned());
         let queue = activity.queues.binary_search_by(|it| it.queue.cmp(name));
-        let (Some(SharePartition { group, at }), Ok(queue)) = (share, queue) else { continue };
+        let (Some(SharePartition { group, at, .. }), Ok(queue)) = (share, queue) else { continue };
         let queue = &activity.queues[queue];
         let length = queue.stats.map(|it| it.available + it.leased + it.scheduled);
         let new = Backlog { lag: Some(0), stalled: (Duration::ZERO, at.partition) };

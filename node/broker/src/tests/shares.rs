@@ -1,6 +1,9 @@
 //! Share groups with retention, resets, rights, backups and findings.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use kontiki_state::settings::Overrides;
@@ -11,7 +14,7 @@ use super::groups::offset;
 use super::node::{TestNode, node, record};
 use super::routes::ann;
 use crate::configs::{ConfigResource, share as configs};
-use crate::feeds::share::{Consumer, Fetch, Outcome, QueueNames};
+use crate::feeds::share::{Acquired, Consumer, Fetch, Outcome, QueueNames};
 use crate::groups::coordinator::TopicPartition;
 use crate::queues::{Receive, Redrive};
 use crate::records::DeleteTarget;
@@ -123,6 +126,104 @@ async fn a_deleted_queue_needs_a_reset_and_a_deleted_group_leaves_nothing() {
     node.session.delete_group(GROUP, Routing::Forward).await.unwrap();
     assert_eq!(progress(&node).await, []);
     assert!(!has_queue(&node, &queues(&node).failed));
+}
+
+/// Drops a future after `polls` polls, as the death of its node would. Returns whether it has ended.
+async fn interrupt(future: impl Future, mut polls: usize) -> bool {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        if future.as_mut().poll(context).is_ready() {
+            return Poll::Ready(true);
+        }
+        polls -= 1;
+        if polls == 0 { Poll::Ready(false) } else { Poll::Pending }
+    })
+    .await
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_reset_leaves_the_earlier_position_or_the_new_one() {
+    let mut starts = Vec::new();
+    for polls in 1.. {
+        let node = node().await;
+        let member = prepare(&node, 3).await;
+        member.fetch(1).await.unwrap();
+        member.settle(0, Outcome::Accept).await.unwrap();
+        member.consumer.close().await;
+        let reset = Box::pin(node.session.reset_offsets(GROUP, vec![offset(0, 2)]));
+        let has_ended = interrupt(reset, polls).await;
+        sleep(Duration::from_secs(1)).await;
+        let found = (progress(&node).await, member.fetch(9).await.unwrap());
+        let (earlier, new) = ((vec![(1, 2)], vec![(1, 1), (2, 1)]), (vec![(2, 1)], vec![(2, 1)]));
+        assert!(found == new || found == earlier && !has_ended, "{polls} polls: {found:?}");
+        starts.push(found.0[0].0);
+        if has_ended {
+            break;
+        }
+    }
+    assert!(starts.len() > 3 && starts[0] == 1, "{starts:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_records_prevent_a_change_to_read_committed() {
+    let node = node().await;
+    let member = prepare(&node, 1).await;
+    let change = async || {
+        let changes = [(configs::ISOLATION_LEVEL.to_owned(), Some("read_committed".to_owned()))];
+        node.session.alter_kafka_configs(ConfigResource::Group, GROUP, changes.into(), false).await
+    };
+    member.fetch(1).await.unwrap();
+    assert!(change().await.is_err());
+    member.settle(0, Outcome::Accept).await.unwrap();
+    change().await.unwrap();
+}
+
+/// Creates `orders` with `records` records in each partition. Returns a member, and its fetch.
+async fn prepare_partitions(node: &TestNode, partitions: u32, records: usize) -> (Member, Fetch) {
+    node.create("orders", partitions, Overrides::default()).await;
+    let mut offsets = Vec::new();
+    for partition in 0..partitions {
+        node.produce("orders", partition, vec![record(b"x"); records]).await.unwrap();
+        offsets.push(offset(partition, 0));
+    }
+    node.session.reset_share_offsets(GROUP, offsets).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let member = Member::new(node, &node.session);
+    let all = (0..partitions).map(|partition| TopicPartition { partition, ..member.at });
+    let (partitions, wait) = (all.collect(), Duration::from_secs(1));
+    (member, Fetch { partitions, records_max: 500, bytes_max: 1 << 20, wait })
+}
+
+/// Returns the partition and the number of records of each part of the response.
+async fn counts(member: &Member, fetch: &Fetch) -> Vec<(u32, u64)> {
+    let parts = member.session.share_fetch(&member.consumer, fetch.clone()).await.unwrap();
+    let count = |it: Acquired| it.ranges.iter().map(|it| it.last + 1 - it.first).sum();
+    parts.into_iter().map(|(at, it)| (at.partition, count(it.unwrap()))).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_of_many_partitions_learns_the_size_of_their_records_from_one() {
+    let node = node().await;
+    let (member, fetch) = prepare_partitions(&node, 20, 5).await;
+    let mut all = vec![Vec::new(); 20];
+    for _ in 0..40 {
+        for (partition, count) in counts(&member, &fetch).await {
+            all[partition as usize].push(count);
+        }
+    }
+    assert_eq!(all, vec![[1, 4]; 20]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_member_gets_records_of_all_its_partitions() {
+    let node = node().await;
+    let (member, fetch) = prepare_partitions(&node, 4, 50).await;
+    let (fetch, mut served) = (Fetch { records_max: 4, ..fetch }, [false; 4]);
+    for _ in 0..4 {
+        counts(&member, &fetch).await.iter().for_each(|(at, _)| served[*at as usize] = true);
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(served, [true; 4]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -107,6 +107,10 @@ pub struct SharePartition {
     /// The topic and the partition's number.
     #[n(1)]
     pub at: TopicPartition,
+    /// Whether the feed's queue was deleted with its copies. Otherwise, a missing queue has yet to
+    /// be created.
+    #[n(2)]
+    pub is_queue_deleted: bool,
 }
 
 impl SharePartition {

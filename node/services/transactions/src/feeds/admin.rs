@@ -58,11 +58,7 @@ impl Feeds {
         self.create_subscription(subscription, feed).await
     }
 
-    pub(super) async fn create_subscription(
-        &self,
-        create: NewSubscription,
-        feed: Feed,
-    ) -> Result<(), Error> {
+    async fn create_subscription(&self, create: NewSubscription, feed: Feed) -> Result<(), Error> {
         self.check_level("feeds", FeatureLevel::EVENTS)?;
         CompiledFilter::new(&feed.events)?;
         self.queues.queue(&feed.queue)?;

@@ -233,6 +233,10 @@ impl Copier {
 
     /// Returns the messages for the first of `records`: at least one.
     fn batch(&self, records: &[(u64, Record)]) -> Result<Vec<NewMessage>, Error> {
+        // A share group's reset gives the queue's name to a new queue, for a new feed.
+        if self.source.row.share().is_some() {
+            self.check_exists()?;
+        }
         let (_, settings) = self.service.queues.queue(&self.source.feed().queue)?;
         let (mut messages, mut bytes) = (Vec::new(), 0);
         for (offset, record) in records.iter().take(self.pacing.batch_max()) {

@@ -81,6 +81,13 @@ impl TrackedFeed {
         shards: &BTreeSet<ShardId>,
     ) -> Vec<(&'a Topic, u32, PartitionLocation)> {
         let mut found = Vec::new();
+        // A share group's queue is created after its feed.
+        let share = catalog.subscription(self.row.id).and_then(Subscription::share);
+        if share.is_some_and(|it| !it.is_queue_deleted)
+            && catalog.topic_named(&self.row.name).is_none()
+        {
+            return found;
+        }
         let topics = self.topics.iter().filter_map(|id| catalog.topic(*id));
         for topic in topics.filter(|topic| topic.is_active()) {
             for (number, at) in (0..).zip(&topic.partitions) {

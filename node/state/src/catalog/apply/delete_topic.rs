@@ -27,6 +27,7 @@ pub(super) fn delete(
             catalog.put_deleted_mirror((row.name.clone(), stamp.time_ms, of), batch);
         }
         super::suspend::suspend_all(catalog, &row, batch);
+        super::subscription::mark_queue_deleted(catalog, &row.name, batch);
         catalog.put_topic(row, batch);
         // Remove the remaining bindings to the topic or queue.
         super::bind::unbind_all_to(catalog, &Destination::Queue(topic), batch);

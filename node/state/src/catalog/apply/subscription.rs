@@ -24,11 +24,18 @@ pub(super) fn create(
         let expected = "1 to 249 characters from [a-zA-Z0-9._-], and not \".\" or \"..\"";
         return Err(Rejection::invalid("subscription", &create.name, expected));
     }
+    let share_feed = create.feed.as_deref().filter(|feed| feed.share.is_some());
+    let mut replaced = None;
     if let Some(existing) = catalog.subscription_named(&create.name) {
         if create.request.is_some() && existing.request == create.request {
             return Ok(Reply::SubscriptionCreated { subscription: existing.id, existed: true });
         }
-        return Err(Rejection::SubscriptionExists(create.name.clone()));
+        // A share group is reset in one command, so that it always has a position.
+        let is_reset = share_feed.is_some_and(|feed| feed.start_offset.is_some());
+        if !is_reset || existing.share().is_none() {
+            return Err(Rejection::SubscriptionExists(create.name.clone()));
+        }
+        replaced = Some(existing.id);
     }
     if create.pattern.len() > PATTERN_BYTES_MAX {
         let expected = format!("at most {PATTERN_BYTES_MAX} bytes");
@@ -39,8 +46,16 @@ pub(super) fn create(
         check_feed(catalog, feed)?;
     }
     let count = u32::try_from(catalog.subscriptions.len()).unwrap_or(u32::MAX);
-    if count >= SUBSCRIPTIONS_MAX {
+    if count >= SUBSCRIPTIONS_MAX && replaced.is_none() {
         return Err(Rejection::SubscriptionsLimit(count));
+    }
+    // The copies of an earlier feed must not be delivered from the new position.
+    let queue = share_feed.and_then(|feed| catalog.topic_named(&feed.queue));
+    if let Some(queue) = queue.filter(|it| it.queue.is_some()).map(|it| it.topic) {
+        super::delete_topic::delete(catalog, stamp, queue, batch)?;
+    }
+    if let Some(id) = replaced {
+        catalog.remove_subscription(id, batch);
     }
     // Use the next catalog version as the id. It is unique, because every command increases the
     // version.
@@ -89,6 +104,16 @@ pub(super) fn set_filter(
     alter_feed(catalog, &change.name, batch, |filter, feed| {
         (*filter, feed.events) = (change.filter.clone(), change.events.clone());
     })
+}
+
+/// Marks the share group's feed whose queue has this name, if there is one.
+pub(super) fn mark_queue_deleted(catalog: &mut Catalog, queue: &str, batch: &mut WriteBatch) {
+    let Some(mut row) = catalog.subscription_named(queue).cloned() else { return };
+    if let Some(share) = row.feed.as_mut().and_then(|feed| feed.share.as_mut()) {
+        share.is_queue_deleted = true;
+        catalog.remove_subscription(row.id, batch);
+        catalog.put_subscription(row, batch);
+    }
 }
 
 /// Changes a feed. It keeps its id, under which its positions are stored.

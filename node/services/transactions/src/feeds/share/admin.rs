@@ -1,8 +1,8 @@
 //! Creates, resets, describes and deletes the feeds and queues of share groups.
 //!
-//! Queues are created before their feed. Every step can be repeated, and the
-//! names alone tell to which group and topic an object belongs, so an interruption leaves nothing
-//! that a repetition would miss.
+//! The command that creates a feed also deletes the partition's earlier queue and, in a reset, its
+//! earlier feed. The queues are created afterwards, by whichever request misses them. The names
+//! alone tell to which group and topic an object belongs, so an interruption leaves nothing behind.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,6 @@ pub(crate) const CREATING_MAX: usize = 16;
 /// Maximum number of partitions of all groups. Readers create them, and must not be able to use up
 /// the cluster's subscriptions.
 const PARTITIONS_MAX: usize = SUBSCRIPTIONS_MAX as usize / 2;
-/// A reset is repeated, because a partition without a feed would start at the group's default.
-const RESET_ATTEMPTS: usize = 3;
 /// The settings of a partition's queue that no config changes. The rest of a backlog stays in the
 /// topic. Any size fits, because a refused record would stop its partition. A copy is kept as long
 /// as its record: see `cleanup`.
@@ -103,33 +101,35 @@ impl Plan {
             == (self.settings.delivery_limit, self.settings.locks_max)
     }
 
-    /// Checks that the missing objects may be created.
-    fn check_creation(&self, catalog: &Catalog) -> Result<(), Error> {
+    /// Checks that the feed may be created.
+    fn check_limit(&self, catalog: &Catalog) -> Result<(), Error> {
         let has_feed = catalog.subscription_named(&self.name).is_some();
-        if has_feed && catalog.topic_named(&self.name).is_none() {
-            let detail = format!(
-                "queue {:?} was deleted with its waiting records: reset the group's offsets",
-                self.name
-            );
-            return Err(Error::new(Kind::Conflict, Code::POSITION_CHANGED, detail));
+        if has_feed || feeds(catalog, SharePartition::PREFIX).count() < PARTITIONS_MAX {
+            return Ok(());
         }
-        if !has_feed && feeds(catalog, SharePartition::PREFIX).count() >= PARTITIONS_MAX {
-            let expected = format!("at most {PARTITIONS_MAX}: delete unused share groups");
-            return Err(Error::invalid(
-                "the partitions of all share groups",
-                "too many",
-                &expected,
-            ));
-        }
-        Ok(())
+        let expected = format!("at most {PARTITIONS_MAX}: delete unused share groups");
+        Err(Error::invalid("the partitions of all share groups", "too many", &expected))
     }
 
     /// Returns the id of the queue, if all objects exist and are current.
     fn find(&self, catalog: &Catalog) -> Option<TopicId> {
-        catalog.subscription_named(&self.name).and(catalog.topic_named(&self.failed_queue))?;
+        let share = catalog.subscription_named(&self.name)?.share();
+        share.filter(|it| !it.is_queue_deleted).and(catalog.topic_named(&self.failed_queue))?;
         let row = catalog.topic_named(&self.name)?;
         self.is_current(row.queue.as_ref()?).then_some(row.topic)
     }
+}
+
+/// Fails if the records that a feed has copied were deleted with its queue.
+fn check_queue_kept(feed: &Subscription) -> Result<(), Error> {
+    if feed.share().is_some_and(|it| it.is_queue_deleted) {
+        let detail = format!(
+            "queue {:?} was deleted with its waiting records: reset the group's offsets",
+            feed.name
+        );
+        return Err(Error::new(Kind::Conflict, Code::POSITION_CHANGED, detail));
+    }
+    Ok(())
 }
 
 pub(super) fn source(catalog: &Catalog, id: TopicId) -> Option<&Topic> {
@@ -198,21 +198,54 @@ impl Feeds {
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         if let (None, plan) = self.node.catalog.look_up(find)? {
             self.transactions.groups.ensure_share(group).await?;
-            ignore(Kind::Exists, Box::pin(self.create_share(group, at, &plan, None)).await)?;
-            self.node.catalog_barrier(self.node.default_deadline()).await?;
+            let feed = self.node.catalog.read(|it| it.subscription_named(&plan.name).cloned());
+            match feed {
+                Some(feed) => check_queue_kept(&feed)?,
+                None => ignore(Kind::Exists, self.create_share_feed(group, at, &plan, None).await)?,
+            }
+            self.create_share_queues(&plan).await?;
         }
         let (queue, plan) = self.node.catalog.look_up(find)?;
         Ok((plan, queue.ok_or_else(Error::not_ready)?))
     }
 
-    async fn create_share(
+    /// Creates a partition's feed. With a `start_offset`, it replaces an existing one.
+    #[boxed]
+    async fn create_share_feed(
         &self,
         group: &str,
         at: TopicPartition,
         plan: &Plan,
         start_offset: Option<u64>,
     ) -> Result<(), Error> {
-        self.node.catalog.read(|catalog| plan.check_creation(catalog))?;
+        self.node.catalog.read(|catalog| plan.check_limit(catalog))?;
+        let start = self.node.catalog.read(|catalog| {
+            let topic = source(catalog, at.topic)?;
+            let id = topic.partitions.get(at.partition as usize)?.partition;
+            // The group expects all records of a partition that was added while it read the topic.
+            let prefix = names::topic_prefix(group, topic);
+            let is_added = feeds(catalog, &prefix).any(|it| it.next_partition <= id);
+            (is_added || start_offset.is_some()).then_some(Start::Earliest)
+        });
+        let subscription = NewSubscription {
+            name: plan.name.clone(),
+            pattern: plan.topic.clone(),
+            syntax: PatternSyntax::Amqp,
+            filter: None,
+            start: start.unwrap_or_else(|| plan.settings.reset.start(self.node.time_ms())),
+            if_not_exists: false,
+        };
+        let share = Some(SharePartition { group: group.to_owned(), at, is_queue_deleted: false });
+        let queue = plan.name.clone();
+        let feed = Feed { queue, start_offset, is_exact: true, share, ..Feed::default() };
+        self.log.create_subscription_with(subscription, Some(Box::new(feed))).await
+    }
+
+    /// Creates or updates the queues of a partition that has a feed.
+    #[boxed]
+    async fn create_share_queues(&self, plan: &Plan) -> Result<(), Error> {
+        // This node may still know a queue that another one has deleted by creating the feed.
+        self.node.catalog_barrier(self.node.default_deadline()).await?;
         let mut settings = setting_map(&QUEUE_SETTINGS);
         settings.extend(plan.derived());
         settings.insert("dead_letter".to_owned(), plan.failed_queue.clone());
@@ -230,33 +263,14 @@ impl Feeds {
             Box::pin(self.queues.alter_queue(&plan.name, set, Vec::new(), false, |_, _| Ok(())))
                 .await?;
         }
-        let start = self.node.catalog.read(|catalog| {
-            let topic = source(catalog, at.topic)?;
-            let id = topic.partitions.get(at.partition as usize)?.partition;
-            // The group expects all records of a partition that was added while it read the topic.
-            let prefix = names::topic_prefix(group, topic);
-            let is_added = feeds(catalog, &prefix).any(|it| it.next_partition <= id);
-            (is_added || start_offset.is_some()).then_some(Start::Earliest)
-        });
-        let subscription = NewSubscription {
-            name: plan.name.clone(),
-            pattern: plan.topic.clone(),
-            syntax: PatternSyntax::Amqp,
-            filter: None,
-            start: start.unwrap_or_else(|| plan.settings.reset.start(self.node.time_ms())),
-            if_not_exists: false,
-        };
-        let (queue, share) = (plan.name.clone(), SharePartition { group: group.to_owned(), at });
-        let feed =
-            Feed { queue, start_offset, is_exact: true, share: Some(share), ..Feed::default() };
-        self.create_subscription(subscription, feed).await
+        self.node.catalog_barrier(self.node.default_deadline()).await
     }
 
     /// Makes a group without members start again at `offset`. Its failed records stay.
     ///
     /// # Errors
-    /// The partition does not exist, or a shard is unavailable. The group may then have no position
-    /// in the partition.
+    /// The partition does not exist, or a shard is unavailable. The group then has either its
+    /// earlier position with all waiting records, or the new one.
     #[boxed]
     pub async fn reset_share(
         &self,
@@ -266,19 +280,8 @@ impl Feeds {
     ) -> Result<(), Error> {
         let plan = self.node.catalog.look_up(|catalog| Plan::new(catalog, group, at))?;
         let _permit = self.creating.acquire().await.expect("the semaphore is never closed");
-        let attempt = async || {
-            // With the queue first, no feed outlives its copies if two resets overlap.
-            ignore(Kind::NotFound, self.queues.delete_queue(&plan.name).await)?;
-            ignore(Kind::NotFound, self.log.delete_subscription(&plan.name).await)?;
-            self.node.catalog_barrier(self.node.default_deadline()).await?;
-            self.create_share(group, at, &plan, Some(offset)).await
-        };
-        for _ in 1..RESET_ATTEMPTS {
-            if Box::pin(attempt()).await.is_ok() {
-                return Ok(());
-            }
-        }
-        Box::pin(attempt()).await.map_err(|error| error.about("the reset must be repeated"))
+        self.create_share_feed(group, at, &plan, Some(offset)).await?;
+        self.create_share_queues(&plan).await
     }
 
     /// Deletes the positions and the failed records of a group without members, in one topic or in
@@ -348,6 +351,11 @@ impl Feeds {
         let lag = lag.ok_or_else(|| Error::unknown_topic(&plan.topic))?;
         let (position, end) = lag.outcome?;
         let Plan { topic, name: queue, .. } = plan;
+        check_queue_kept(&row)?;
+        if self.queues.queue(&queue).is_err() {
+            let (end, waiting) = (end.max(position), lag.records);
+            return Ok(Progress { topic, at, start: position, end, waiting, oldest_ms: None });
+        }
         let (first, counts) =
             tokio::try_join!(self.queues.peek(&queue, 0, 1), self.queues.describe_queue(&queue))?;
         let first = first.messages.first();

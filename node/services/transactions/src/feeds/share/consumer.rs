@@ -38,6 +38,9 @@ const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 const HOLD: Duration = Duration::from_millis(200);
 /// The delay before a failure is reported, because a client repeats its fetch at once.
 const FAILURE_DELAY: Duration = Duration::from_millis(200);
+/// A receive can return 3 MiB, so with more partitions than this, the first of each takes only one
+/// message, to learn the size.
+const UNMEASURED_PARTITIONS_MAX: usize = 16;
 
 /// A request for records.
 #[derive(Debug, Clone)]
@@ -244,7 +247,10 @@ impl Consumer {
             if matches!(slot.phase, Phase::Idle) {
                 // The busy partitions divide a response, and so do all in case they become busy.
                 let sharing = if slot.is_busy { busy } else { fetch.partitions.len() };
-                let fitting = fetch.bytes_max.div_ceil(slot.message_bytes.max(1));
+                let fitting = match slot.message_bytes {
+                    0 if fetch.partitions.len() > UNMEASURED_PARTITIONS_MAX => 1,
+                    bytes => fetch.bytes_max.div_ceil(bytes.max(1)),
+                };
                 let max = fetch.records_max.min(fitting).div_ceil(sharing).min(MESSAGES_MAX);
                 slot.phase = Phase::Receiving(now);
                 self.feeds.node.spawn("share receive", Arc::clone(self).receive(*at, max, wait));
