@@ -222,6 +222,12 @@ def plan_in_bounded_memory(it: Cluster) -> None:
         assert done.returncode == 2 and expected in done.stderr, done.stderr[-1000:]
 
 
+def plan_a_large_file(it: Cluster) -> None:
+    """Only a process with little memory refuses a file below 64 MiB."""
+    text = f"# {'x' * 1000}\n" * 60_000 + '[[role]]\nname = "large"\n'
+    assert "role large" in it.run("apply - --dry-run", text)
+
+
 def blocks(language: str) -> list[str]:
     text = "".join((DOCS / it).read_text() for it in PAGES)
     return re.findall(f"```{language}\n(.*?)```", text, re.DOTALL)
@@ -246,4 +252,5 @@ with tempfile.TemporaryDirectory() as two, DevCluster(Path(two), *FLAGS, nodes=1
     edit(cluster, exported)
     confirm(cluster, Path(two) / "profiles.toml")
     plan_in_bounded_memory(cluster)
+    plan_a_large_file(cluster)
     del cluster

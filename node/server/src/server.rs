@@ -18,6 +18,7 @@ mod standby;
 use anyhow::Context as _;
 use rustix::process::{Resource, Rlimit, Signal};
 
+pub use self::memory_limit::usable_memory;
 pub use self::preflight::check;
 use crate::config::Config;
 use crate::exit::Failure;

@@ -19,12 +19,17 @@ use crate::pruning::{self, Omitted};
 
 /// Maximum number of definitions in a plan.
 pub const DEFINITIONS_MAX: usize = 100_000;
-/// Maximum total size of the definitions in a plan.
-pub const BYTES_MAX: usize = 32 << 20;
 /// Maximum number of problems that a plan reports.
 const PROBLEMS_MAX: usize = 100;
 /// Maximum length of a problem's message, which can quote the definition.
 const MESSAGE_CHARS_MAX: usize = 4_096;
+
+/// Returns the maximum total size of the definitions in a plan, for a process with this much
+/// memory.
+#[must_use]
+pub fn bytes_max(memory_bytes: usize) -> usize {
+    (memory_bytes / 16).clamp(32 << 20, 64 << 20)
+}
 
 /// The creation, update or deletion of one object.
 #[derive(Debug, Clone)]
@@ -76,10 +81,12 @@ pub(crate) fn run(
 ) -> Result<Result<Vec<Change>, Vec<Problem>>, Error> {
     prune.map(Scope::check).transpose()?;
     let bytes: usize = definitions.iter().map(String::len).sum();
+    // By default, clients may use a quarter of the node's memory.
+    let bytes_max = bytes_max(session.memory().limit().saturating_mul(4));
     // One more text can name the owner.
-    if definitions.len() > DEFINITIONS_MAX + 1 || bytes > BYTES_MAX {
+    if definitions.len() > DEFINITIONS_MAX + 1 || bytes > bytes_max {
         let size = format_args!("{} definitions in {bytes} bytes", definitions.len());
-        let expected = format!("at most {DEFINITIONS_MAX} in {BYTES_MAX} bytes: split it");
+        let expected = format!("at most {DEFINITIONS_MAX} in {bytes_max} bytes: split it");
         return Err(Error::invalid("the request", size, &expected));
     }
     let (changes, problems) = (Vec::new(), Vec::new());

@@ -4,6 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rustix::process::{Resource, getrlimit};
+
 use crate::config::Config;
 
 /// The limit assumed if neither a cgroup limit nor the machine's memory can be read.
@@ -19,6 +21,14 @@ pub fn apply_defaults(config: &mut Config) {
         *bytes = usize::try_from(detect(Path::new("/")) / CLIENT_DIVISOR).unwrap_or(usize::MAX);
     }
     config.grpc.cap_windows(*bytes);
+}
+
+/// Returns the bytes that this process can allocate: its memory limit, or a lower `ulimit`.
+#[must_use]
+pub fn usable_memory() -> usize {
+    let limits = [Resource::Data, Resource::As].map(|it| getrlimit(it).current);
+    let bytes = limits.into_iter().flatten().fold(detect(Path::new("/")), u64::min);
+    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 /// Returns the memory limit in bytes, reading `proc` and `sys` under `root`.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use kontiki_definitions::{BYTES_MAX, DEFINITIONS_MAX, Definition, KINDS, Owner};
+use kontiki_definitions::{DEFINITIONS_MAX, Definition, KINDS, Owner, bytes_max};
 use kontiki_state::catalog::schemas::TEXT_BYTES_MAX;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
@@ -42,6 +42,7 @@ struct Parser {
     /// The definitions in the form of the API.
     definitions: Vec<String>,
     bytes: usize,
+    bytes_max: usize,
     owner: Option<String>,
     previous_owner: Option<String>,
     /// Errors with their lines.
@@ -79,13 +80,15 @@ fn read(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
 impl File {
     /// Returns the file, and the texts to plan: its definitions, followed by its owner.
     pub(super) fn read(path: &Path) -> Result<(Self, Vec<String>), CommandError> {
-        let (file, texts, errors) = Self::parse(path, &read(path, BYTES_MAX)?);
+        let memory_bytes = kontiki_server::usable_memory();
+        let text = read(path, bytes_max(memory_bytes))?;
+        let (file, texts, errors) = Self::parse(path, &text, memory_bytes);
         refuse(&errors).map(|()| (file, texts))
     }
 
-    fn parse(path: &Path, text: &str) -> (Self, Vec<String>, Vec<String>) {
-        let mut parser = Parser::default();
-        let sections = sections::split(text).unwrap_or_else(|(offset, error)| {
+    fn parse(path: &Path, text: &str, memory_bytes: usize) -> (Self, Vec<String>, Vec<String>) {
+        let mut parser = Parser { bytes_max: bytes_max(memory_bytes), ..Parser::default() };
+        let sections = sections::split(text, memory_bytes).unwrap_or_else(|(offset, error)| {
             parser.errors.push((text[..offset].matches('\n').count() + 1, error));
             Vec::new()
         });
@@ -146,8 +149,9 @@ impl Parser {
             if let Err((offset, error)) = self.add(kind, table, path) {
                 self.refuse((offset, format!("{kind}: {error}")));
             }
-            if self.entries.len() > DEFINITIONS_MAX || self.bytes > BYTES_MAX {
-                let limit = format!("{DEFINITIONS_MAX} definitions, or {BYTES_MAX} bytes of them");
+            if self.entries.len() > DEFINITIONS_MAX || self.bytes > self.bytes_max {
+                let limit =
+                    format!("{DEFINITIONS_MAX} definitions, or {} bytes of them", self.bytes_max);
                 self.refuse((offset, format!("the file has more than {limit}: split it")));
                 return false;
             }
@@ -237,12 +241,13 @@ fn collect_keys(table: &DeValue<'_>, prefix: &str, keys: &mut BTreeMap<String, u
 mod tests {
     use serde_json::json;
 
+    use super::sections::MEMORY_BYTES_MIN;
     use super::*;
 
     const QUEUE: &str = "# jobs\n[[queue]]\nname = 'a'\n";
 
     fn parse(text: &str) -> (File, Vec<String>) {
-        let (file, _, errors) = File::parse(Path::new("f"), text);
+        let (file, _, errors) = File::parse(Path::new("f"), text, MEMORY_BYTES_MIN);
         (file, errors)
     }
 
@@ -250,7 +255,7 @@ mod tests {
     fn the_owner_follows_the_definitions() {
         let text = format!("owner = 'a'\nprevious_owner = 'b'\n{QUEUE}");
         let expected = [r#"{"queue":{"name":"a"}}"#, r#"{"owner":{"name":"a","previous":"b"}}"#];
-        assert_eq!(File::parse(Path::new("f"), &text).1, expected);
+        assert_eq!(File::parse(Path::new("f"), &text, MEMORY_BYTES_MIN).1, expected);
         for wrong in ["owner = 1", "[[owner]]", "previous_owner = 'b'"] {
             assert_eq!(parse(wrong).1.len(), 1, "{wrong}");
         }
@@ -261,7 +266,7 @@ mod tests {
         let one = "[[schema]]\nsubject='s'\nversion=1\nformat='json'\ntext='''\n[[role]]\n'''\n\
                    [[schema.references]]\nname='n'\nsubject='t'\nversion=1\n";
         let text = one.repeat(2_000);
-        assert!(sections::split(&text).unwrap().len() > 2);
+        assert!(sections::split(&text, MEMORY_BYTES_MIN).unwrap().len() > 2);
         let (file, errors) = parse(&format!("{text}[[role]]"));
         assert_eq!(errors, ["f: line 22001: role: missing field `name`"]);
         assert_eq!((file.entries.len(), file.line(Some(1_999), "format")), (2_000, Some(21_993)));
@@ -277,6 +282,14 @@ mod tests {
             let errors = parse(&text).1;
             assert!(matches!(&errors[..], [error] if error.contains(expected)), "{errors:?}");
         }
+    }
+
+    #[test]
+    fn more_memory_admits_a_larger_file() {
+        let text = format!("role = [{}]", "{name='a'},".repeat(50_000));
+        let (file, _, errors) = File::parse(Path::new("f"), &text, 2 * MEMORY_BYTES_MIN);
+        assert_eq!((file.entries.len(), errors.len()), (50_000, 0));
+        assert_eq!([1, 2, 99].map(|it| bytes_max(it * MEMORY_BYTES_MIN) >> 20), [32, 64, 64]);
     }
 
     #[test]

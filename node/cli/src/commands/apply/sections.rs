@@ -8,6 +8,8 @@ use toml_parser::lexer::TokenKind;
 
 /// A section ends at the first definition after this many tokens.
 const SECTION_TOKENS: usize = 20_000;
+/// The memory for which the next two limits hold. They grow in proportion to any more.
+pub(super) const MEMORY_BYTES_MIN: usize = 512 << 20;
 /// Maximum number of tokens in a section.
 const SECTION_TOKENS_MAX: usize = 250_000;
 /// Maximum number of keys in a file. Each part of a dotted key counts.
@@ -15,7 +17,9 @@ const KEYS_MAX: usize = 500_000;
 
 /// Returns the byte ranges of the sections, or else the offset at which a limit is exceeded, and
 /// the error.
-pub(super) fn split(text: &str) -> Result<Vec<Range<usize>>, (usize, String)> {
+pub(super) fn split(text: &str, memory_bytes: usize) -> Result<Vec<Range<usize>>, (usize, String)> {
+    let factor = (memory_bytes / MEMORY_BYTES_MIN).max(1);
+    let [keys_max, tokens_max] = [KEYS_MAX, SECTION_TOKENS_MAX].map(|it| it.saturating_mul(factor));
     let (mut sections, mut start, mut tokens, mut keys) = (Vec::new(), 0, 0, 0);
     let (mut depth, mut starts_line) = (0_usize, true);
     for token in Source::new(text).lex() {
@@ -32,11 +36,11 @@ pub(super) fn split(text: &str) -> Result<Vec<Range<usize>>, (usize, String)> {
             depth = depth.saturating_sub(1);
         }
         starts_line = kind == TokenKind::Newline || starts_line && kind == TokenKind::Whitespace;
-        if keys > KEYS_MAX {
-            return Err((offset, format!("the file has more than {KEYS_MAX} keys: split it")));
+        if keys > keys_max {
+            return Err((offset, format!("the file has more than {keys_max} keys: split it")));
         }
-        if tokens > SECTION_TOKENS_MAX {
-            let most = SECTION_TOKENS_MAX - SECTION_TOKENS;
+        if tokens > tokens_max {
+            let most = tokens_max - SECTION_TOKENS;
             let advice = "begin each definition with a line such as [[queue]]";
             return Err((offset, format!("more than {most} tokens without a header: {advice}")));
         }

@@ -145,7 +145,9 @@ async fn an_invalid_owner_or_too_large_a_request_is_refused() {
     assert!(refusal(&session, &owned("a b", SHOP), None).await.contains("1 to 64 characters"));
     let twice = [owned("a", ""), owned("b", "")].concat();
     assert!(refusal(&session, &twice, None).await.contains("once"));
-    for request in [vec![String::new(); DEFINITIONS_MAX + 2], vec![" ".repeat(BYTES_MAX + 1)]] {
+    for request in
+        [vec![String::new(); DEFINITIONS_MAX + 2], vec![" ".repeat(bytes_max(usize::MAX) + 1)]]
+    {
         assert!(plan(&session, &request, None).await.unwrap_err().detail.contains("split it"));
     }
 }
