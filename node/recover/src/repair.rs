@@ -90,6 +90,7 @@ impl ClusterState {
         for state in self.shards.values_mut() {
             lost::skip_batches(state, &mut lost)?;
         }
+        positions::stop_share_partitions(self, notes)?;
         partitions::create_missing(self, notes)?;
         positions::rewind_offsets(self, &adopted, notes)?;
         positions::rewind_transfers(self, notes)?;

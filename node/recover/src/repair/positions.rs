@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use kontiki_state::catalog::{Command, Topic};
 use kontiki_state::group::{self, CommittedOffset, TopicPartition};
 use kontiki_state::partition::{self, OriginRow};
 use kontiki_state::queue;
@@ -53,6 +54,39 @@ pub(super) fn rewind_offsets(
                 }
             }
         }
+    }
+    Ok(())
+}
+
+/// Deletes the queues of share groups that would skip records, so that their fetches fail until a
+/// reset. Must run before missing partitions are created.
+pub(super) fn stop_share_partitions(
+    cluster: &mut ClusterState,
+    notes: &mut Vec<String>,
+) -> Result<(), Error> {
+    let (catalog, mut queues) = (cluster.catalog(), Vec::new());
+    let is_lost = |queue: &Topic| {
+        queue.partitions.iter().any(|at| {
+            let stored = cluster.shards.get(&at.shard).and_then(|it| it.machine.partitions());
+            stored.is_none_or(|stored| stored.get(at.partition).is_none())
+        })
+    };
+    for row in catalog.subscriptions_after("") {
+        let (Some(share), Some(queue)) = (row.share(), catalog.topic_named(&row.name)) else {
+            continue;
+        };
+        let Some(end) = offset_limit(cluster, &BTreeSet::new(), share.at) else { continue };
+        if is_lost(queue) || row.feed.as_ref().is_some_and(|feed| feed.start_offset > Some(end)) {
+            notes.push(format!(
+                "share group {:?} has lost its position in partition {} of {:?}: reset its offsets",
+                share.group, share.at.partition, row.pattern
+            ));
+            queues.push(queue.topic);
+        }
+    }
+    for topic in queues {
+        let outcome = cluster.catalog.execute(Command::DeleteTopic { topic })?;
+        outcome.expect("the catalog has the queue");
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 mod moves;
 
 use bytes::Bytes;
-use kontiki_state::catalog::{self, CreateTopic, FeatureLevel, Topic};
+use kontiki_state::catalog::{self, CreateTopic, FeatureLevel, Feed, SharePartition, Topic};
 use kontiki_state::group::{self, GroupKind, PartitionCommit, SaveGroup, TopicPartition};
 use kontiki_state::partition::{self, Append, Attributes, BatchHeader};
 use kontiki_state::queue::{self, Enqueue, Origin, QueueSettings};
@@ -173,6 +173,35 @@ fn a_deletion_that_only_one_side_has_is_completed() {
     cluster.repaired();
     assert!(cluster.shards[&ShardId(1)].rows().all(|row| !key::owns_payload(&row.unwrap().0)));
     assert_eq!((cluster.end(1, 1), cluster.end(2, 2)), (None, None));
+}
+
+#[test]
+fn a_share_group_that_would_skip_records_needs_a_reset() {
+    for (has_queue, start, needs_reset) in [(true, 0, false), (false, 0, true), (true, 1, true)] {
+        let mut cluster = ClusterState::with_topic();
+        let at = TopicPartition { topic: TopicId(1), partition: 0 };
+        let share = Some(SharePartition { group: "g".to_owned(), at, is_queue_deleted: false });
+        let (name, start_offset) = ("kontiki.share.g.t.1.0".to_owned(), Some(start));
+        let feed = Feed { queue: name.clone(), start_offset, share, ..Feed::default() };
+        let create = catalog::CreateSubscription {
+            name: name.clone(),
+            pattern: "t".to_owned(),
+            syntax: kontiki_state::filter::PatternSyntax::Amqp,
+            filter: None,
+            start: catalog::Start::Earliest,
+            request: None,
+            feed: Some(Box::new(feed)),
+        };
+        cluster.run(0, catalog::Command::CreateSubscription(create));
+        cluster.declare(&name, 1, Some(QueueSettings::default()));
+        if has_queue {
+            let at = cluster.catalog().topic_named(&name).unwrap().partitions[0];
+            cluster.create(at.shard.0, 2, at.partition.0, Some(QueueSettings::default()));
+        }
+        assert_eq!(cluster.repaired().contains("reset its offsets"), needs_reset);
+        let share = cluster.catalog().subscription_named(&name).unwrap().share().unwrap();
+        assert_eq!(share.is_queue_deleted, needs_reset);
+    }
 }
 
 #[test]
