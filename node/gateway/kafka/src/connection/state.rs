@@ -1,23 +1,20 @@
 //! The state that the requests of one connection share.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_storage::id::ProducerId;
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 use super::order::RequestOrder;
 use crate::Gateway;
 use crate::failed_batches::FailedBatches;
 use crate::sessions::fetch::FetchSession;
+use crate::sessions::redirections::Redirections;
 use crate::sessions::share::ShareSessions;
 use crate::transactions::added::AddedPartitions;
 use crate::transactions::connections::ProducerConnections;
-
-/// The times at which the client was sent to a follower, by topic id and partition.
-type Redirections = HashMap<(u64, u32), Instant>;
 
 /// The state of a connection that request handlers use.
 pub(crate) struct ConnectionState {

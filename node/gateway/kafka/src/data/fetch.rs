@@ -106,7 +106,7 @@ async fn fetch_topics(call: &RequestContext, mut request: FetchRequest) -> Vec<T
     }
     let place = Place::of(call, &request.rack_id);
     if place == Place::OtherRack {
-        rack::redirect(call, &request.rack_id, topics.iter_mut().map(|(topic, _)| topic));
+        rack::redirect(call, &request.rack_id, &mut topics);
     }
     let mut to_fetch = Vec::new();
     for (topic, requested) in &topics {

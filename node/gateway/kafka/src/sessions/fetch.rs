@@ -15,6 +15,10 @@ use uuid::Uuid;
 
 /// Maximum number of partitions in all sessions of a listener. Further clients get no session.
 pub(crate) const PARTITIONS_MAX: usize = 250_000;
+/// The part of that which one session may use, so that one client cannot fill the cache.
+const SESSION_PARTITIONS_MAX: usize = PARTITIONS_MAX / 10;
+/// A topic's map takes as much memory as this many partitions.
+const TOPIC_WEIGHT: usize = 6;
 /// The epochs of a request that opens a session, and of one that has none.
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -125,9 +129,11 @@ impl Session {
             }
         }
         self.topics.retain(|_, cached| !cached.is_empty());
-        let (count, held) =
-            (self.topics.values().map(BTreeMap::len).sum(), self.room.num_permits());
-        if held > count {
+        let count = self.topics.values().map(|cached| TOPIC_WEIGHT + cached.len()).sum();
+        let held = self.room.num_permits();
+        if count > SESSION_PARTITIONS_MAX {
+            return None;
+        } else if held > count {
             drop(self.room.split(held - count));
         } else if held < count {
             let more = u32::try_from(count - held).ok()?;

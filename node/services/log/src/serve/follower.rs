@@ -12,7 +12,7 @@ use kontiki_shards::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Fetch, FetchedPart, PeerRequest as _, call};
 use kontiki_storage::id::ShardId;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::Log;
 
@@ -20,8 +20,10 @@ use crate::Log;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time in which it must then apply what the leader had committed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time beyond a fetch's wait after which a follower with a stalled disk refuses it.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// For each shard, the latest time whose commits this node's replica is known to have applied.
+/// For each shard, the time at which this node's replica last passed its check.
 #[derive(Debug, Default)]
 pub(crate) struct Followers(Mutex<HashMap<ShardId, Instant>>);
 
@@ -34,7 +36,9 @@ impl Followers {
     pub(super) async fn check(&self, reading: &ReadContext<'_>) -> Result<(), Error> {
         let known = self.lock().get(&reading.replica.id()).copied();
         match known {
-            _ if reading.replica.has_failed() => Err(not_leader(reading.replica)),
+            _ if reading.replica.has_failed() || reading.replica.is_withdrawn() => {
+                Err(not_leader(reading.replica))
+            }
             Some(at) if at.elapsed() < CHECK_INTERVAL => Ok(()),
             Some(_) | None => self.catch_up(reading).await,
         }
@@ -46,7 +50,7 @@ impl Followers {
         if !reading.node.catches_up(replica, reading.deadline.min(now + CATCH_UP_TIMEOUT)).await {
             return Err(not_leader(replica));
         }
-        self.lock().insert(replica.id(), now);
+        self.lock().insert(replica.id(), Instant::now());
         Ok(())
     }
 }
@@ -65,8 +69,9 @@ pub(super) async fn fetch(
         return Err(not_leader(replica));
     }
     let reading = ReadContext { node: &log.node, replica, deadline, started: Instant::now() };
-    let read = super::records::fetch(&reading, fetch, Some(&log.followers)).await;
-    let ReadOutput { response, payloads } = read.map_err(|_| not_leader(replica))?;
+    let limit = Duration::from_millis(fetch.wait_ms.into()) + READ_TIMEOUT;
+    let read = timeout(limit, super::records::fetch(&reading, fetch, Some(&log.followers))).await;
+    let Ok(Ok(ReadOutput { response, payloads })) = read else { return Err(not_leader(replica)) };
     let mut parts = call::Fetch::parse(response)?;
     for part in parts.iter_mut().filter(|part| matches!(part, FetchedPart::Failed(_))) {
         *part = Err(not_leader(replica)).into();

@@ -34,7 +34,7 @@ async fn a_session_sends_only_changes_and_checks_its_epoch() {
 
 #[test]
 fn a_full_cache_declines_sessions_until_one_ends() {
-    let room = Arc::new(tokio::sync::Semaphore::new(1));
+    let room = Arc::new(tokio::sync::Semaphore::new(7));
     let open = || {
         let mut session = crate::sessions::fetch::FetchSession::new(&room);
         (session.begin(&mut fetch(0).with_session_epoch(0), false), session)
@@ -43,4 +43,16 @@ fn a_full_cache_declines_sessions_until_one_ends() {
     assert_eq!((first.0, open().0), (Ok(1), Ok(0)));
     drop(first);
     assert_eq!(open().0, Ok(1));
+}
+
+#[test]
+fn one_session_cannot_fill_the_cache() {
+    let room = Arc::new(tokio::sync::Semaphore::new(crate::sessions::fetch::PARTITIONS_MAX));
+    for (count, id) in [(20_000, 1), (30_000, 0)] {
+        let mut request = fetch(0).with_session_epoch(0);
+        let all = &mut request.topics[0].partitions;
+        *all = (0..count).map(|index| all[0].clone().with_partition(index)).collect();
+        let mut session = crate::sessions::fetch::FetchSession::new(&room);
+        assert_eq!(session.begin(&mut request, false), Ok(id));
+    }
 }
