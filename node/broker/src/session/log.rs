@@ -309,10 +309,11 @@ impl Session {
     /// Deletes a durable subscription with its positions.
     ///
     /// # Errors
-    /// The subscription does not exist, or the catalog is unavailable.
+    /// The subscription does not exist or belongs to a share group, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_subscription(&self, name: &str) -> Result<(), Error> {
         let call = self.caller.start(Verb::DeleteSubscription, name)?;
+        let call = call.ensure(self.services.feeds.check_not_share(name))?;
         let result = self.services.log.delete_subscription(name).await;
         call.finish(result)
     }

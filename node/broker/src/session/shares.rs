@@ -81,12 +81,14 @@ impl Session {
     ) -> Result<Vec<(TopicPartition, Result<Acquired, Error>)>, Error> {
         let call = self.caller.start(Verb::ShareFetch, consumer.group())?;
         let (mut checked, mut refused) = (BTreeMap::new(), Vec::new());
-        fetch.partitions.retain(|at| {
+        for at in fetch.partitions.iter() {
             let check = || self.check_share_topic(Verb::ShareFetch, at.topic);
             let result = checked.entry(at.topic).or_insert_with(check);
             refused.extend(result.as_ref().err().map(|error| (*at, Err(error.clone()))));
-            result.is_ok()
-        });
+        }
+        for (at, _) in &refused {
+            Arc::make_mut(&mut fetch.partitions).remove(at);
+        }
         let readable = checked.iter().filter(|(_, result)| result.is_ok());
         let names = Vec::from_iter(readable.filter_map(|(topic, _)| self.topic_name(topic.0)));
         let permits = |client: &Client| {

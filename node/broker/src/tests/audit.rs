@@ -289,7 +289,7 @@ async fn use_shares(session: &Session) {
     let (consumer, at) =
         (session.share_consumer("x", "x"), TopicPartition { topic: TopicId(1), partition: 0 });
     let fetch = share::Fetch {
-        partitions: [at].into(),
+        partitions: std::sync::Arc::new([at].into()),
         records_max: 1,
         bytes_max: 1,
         wait: Duration::ZERO,

@@ -39,7 +39,7 @@ impl Member {
 
     /// Returns the offset and the delivery count of each record.
     pub(super) async fn fetch(&self, records_max: usize) -> Result<Vec<(u64, u32)>, Error> {
-        let (partitions, wait) = ([self.at].into(), Duration::from_secs(1));
+        let (partitions, wait) = (Arc::new([self.at].into()), Duration::from_secs(1));
         let fetch = Fetch { partitions, records_max, bytes_max: 1 << 20, wait };
         let Some((_, found)) = self.session.share_fetch(&self.consumer, fetch).await?.pop() else {
             return Ok(Vec::new());
@@ -118,7 +118,10 @@ async fn a_deleted_queue_needs_a_reset_and_a_deleted_group_leaves_nothing() {
     let node = node().await;
     let member = prepare(&node, 3).await;
     member.fetch(9).await.unwrap();
+    let refusal = node.session.delete_subscription(&queues(&node).waiting).await.unwrap_err();
+    assert!(refusal.detail.contains("reset or delete the group"), "{refusal}");
     node.session.delete_queue(&queues(&node).waiting).await.unwrap();
+    assert_eq!(progress(&node).await, []);
     let refusal = member.fetch(9).await.unwrap_err();
     assert!(refusal.detail.contains("reset the group's offsets"), "{refusal}");
     node.session.reset_offsets(GROUP, vec![offset(0, 1)]).await.unwrap().remove(0).unwrap();
@@ -165,6 +168,17 @@ async fn an_interrupted_reset_leaves_the_earlier_position_or_the_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_partition_that_was_added_before_a_reset_is_read_from_its_start() {
+    let node = node().await;
+    let (member, _) = prepare_partitions(&node, 1, 1).await;
+    node.session.add_partitions("orders", 2, false).await.unwrap();
+    node.produce("orders", 1, vec![record(b"x")]).await.unwrap();
+    node.session.reset_offsets(GROUP, vec![offset(0, 0)]).await.unwrap().remove(0).unwrap();
+    let member = Member { at: TopicPartition { partition: 1, ..member.at }, ..member };
+    assert_eq!(member.fetch(9).await.unwrap(), [(0, 1)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn waiting_records_prevent_a_change_to_read_committed() {
     let node = node().await;
     let member = prepare(&node, 1).await;
@@ -190,7 +204,7 @@ async fn prepare_partitions(node: &TestNode, partitions: u32, records: usize) ->
     sleep(Duration::from_secs(1)).await;
     let member = Member::new(node, &node.session);
     let all = (0..partitions).map(|partition| TopicPartition { partition, ..member.at });
-    let (partitions, wait) = (all.collect(), Duration::from_secs(1));
+    let (partitions, wait) = (Arc::new(all.collect()), Duration::from_secs(1));
     (member, Fetch { partitions, records_max: 500, bytes_max: 1 << 20, wait })
 }
 
@@ -218,7 +232,7 @@ async fn a_member_of_many_partitions_learns_the_size_of_their_records_from_one()
 async fn a_slow_member_gets_records_of_all_its_partitions() {
     let node = node().await;
     let (member, fetch) = prepare_partitions(&node, 4, 50).await;
-    let (fetch, mut served) = (Fetch { records_max: 4, ..fetch }, [false; 4]);
+    let (fetch, mut served) = (Fetch { records_max: 1, ..fetch }, [false; 4]);
     for _ in 0..4 {
         counts(&member, &fetch).await.iter().for_each(|(at, _)| served[*at as usize] = true);
         sleep(Duration::from_secs(1)).await;

@@ -9,7 +9,7 @@ use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
 use kontiki_state::catalog::{AlterTopic, Catalog, FeatureLevel, Topic, host};
 use kontiki_state::queue::{Command, QueueSettings, Reply};
 use kontiki_state::rejection::{Rejection, StoreOperation};
-use kontiki_storage::id::{Offset, PartitionId, ShardId};
+use kontiki_storage::id::{Offset, PartitionId, ShardId, TopicId};
 use kontiki_topics::queue_settings as settings;
 
 use crate::consumers::BreakerState;
@@ -285,7 +285,15 @@ impl Queues {
     /// Unknown queue, or catalog unavailable.
     #[boxed]
     pub async fn delete_queue(self: &Arc<Self>, name: &str) -> Result<(), Error> {
-        let id = self.catalog_queue(name).await?.topic.topic;
+        self.delete_queue_by_id(self.catalog_queue(name).await?.topic.topic, name).await
+    }
+
+    /// Like [`delete_queue`](Self::delete_queue), but spares a later queue of the same name.
+    ///
+    /// # Errors
+    /// Unknown queue, or catalog unavailable.
+    #[boxed]
+    pub async fn delete_queue_by_id(&self, id: TopicId, name: &str) -> Result<(), Error> {
         let deleted = self.topics.delete_by_id(id, name, self.node.default_deadline()).await;
         deleted
             .map_err(|error| if error.kind == Kind::NotFound { unknown_queue(name) } else { error })

@@ -20,7 +20,9 @@ use super::moves::MoveRow;
 use super::parameter::{Component, Parameter, ParameterKey};
 use super::restoring::RestoreState;
 use super::routes::RoutingChange;
-use super::{Catalog, Cluster, FeatureLevel, Node, Placement, Subscription, Topic, schemas};
+use super::{
+    Catalog, Cluster, FeatureLevel, Node, Placement, SharePartition, Subscription, Topic, schemas,
+};
 use crate::codec;
 
 pub(super) const VERSION: u8 = 1;
@@ -266,7 +268,8 @@ impl Catalog {
 
     fn replace_topic(&mut self, topic: Topic) {
         self.topic_changes.record(self.counters.version, topic.topic);
-        if topic.queue.is_none() {
+        // A share group's feed starts when its queue exists.
+        if topic.queue.is_none() || topic.name.starts_with(SharePartition::PREFIX) {
             self.topic_changes.record_stream(self.counters.version);
         }
         self.take_topic(topic.topic);

@@ -1,17 +1,16 @@
 //! Share sessions: the partitions that a member reads on this node, and the records that it holds.
 //! A session ends with the connection that has opened it, which releases those records.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kontiki_broker::feeds::share::Consumer;
-use kontiki_broker::groups::coordinator::TopicPartition;
+use kontiki_broker::feeds::share::{Consumer, Partitions};
 
 pub(crate) struct ShareSession {
     /// The number of the connection that has opened it.
     pub(crate) connection: u64,
     pub(crate) next_epoch: i32,
-    pub(crate) partitions: BTreeSet<TopicPartition>,
+    pub(crate) partitions: Partitions,
     pub(crate) consumer: Arc<Consumer>,
 }
 

@@ -1,6 +1,6 @@
 //! `ShareFetch`: applies a member's acknowledgements, and leases further records for it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +11,12 @@ use kafka_protocol::messages::share_fetch_response::{
 };
 use kafka_protocol::messages::{ApiKey, ShareFetchRequest, ShareFetchResponse};
 use kontiki_broker::access::Traffic;
-use kontiki_broker::feeds::share::{Acquired, AcquiredRange, Consumer, Fetch, Outcome};
+use kontiki_broker::feeds::share::{Acquired, AcquiredRange, Consumer, Fetch, Outcome, Partitions};
 use kontiki_broker::groups::coordinator::TopicPartition;
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Code, Error, Kind};
 use kontiki_storage::id::TopicId;
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::session::{self, FINAL_EPOCH, INITIAL_EPOCH};
@@ -24,6 +25,8 @@ use crate::api::{Api, RequestContext};
 
 /// The delay of a response that has only errors, because a client repeats its request at once.
 const ERROR_DELAY: Duration = Duration::from_millis(100);
+/// The longest wait for acknowledgements, during which the locks of the fetched records run.
+const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parts of a response, by topic id and partition.
 #[derive(Default)]
@@ -68,8 +71,13 @@ impl Api for ShareFetch {
         let mut outcomes = acknowledgements.iter().flat_map(|(_, all)| all.iter().flatten());
         let releases = outcomes.any(|(_, outcome)| *outcome == Outcome::Release);
         let (call, consumer) = (&call, &consumer);
-        let apply =
-            |(at, all)| async move { (at, acknowledge::apply(call, consumer, at, all).await) };
+        let apply = |(at, all)| async move {
+            let applied = timeout(ACKNOWLEDGE_TIMEOUT, acknowledge::apply(call, consumer, at, all));
+            let reason =
+                "the partition's queue did not respond: its records may be delivered again";
+            let timed_out = |_| Err(Refusal::new(ResponseError::RequestTimedOut, reason));
+            (at, applied.await.unwrap_or_else(timed_out))
+        };
         let acknowledging = join_all(Vec::from_iter(acknowledgements.into_iter().map(apply)));
         let fetching = Box::pin(fetch(call, consumer, &request, partitions));
         // Both share a commit, unless the fetch could get a released record.
@@ -107,7 +115,7 @@ fn open(
     call: &RequestContext,
     request: &ShareFetchRequest,
     parts: &mut Parts,
-) -> Result<(Arc<Consumer>, BTreeSet<TopicPartition>), Refusal> {
+) -> Result<(Arc<Consumer>, Partitions), Refusal> {
     let (epoch, mut added) = (request.share_session_epoch, Vec::new());
     let mut named = request.topics.iter().flat_map(|topic| &topic.partitions);
     if epoch == INITIAL_EPOCH && named.any(|it| !it.acknowledgement_batches.is_empty()) {
@@ -145,7 +153,7 @@ async fn fetch(
     call: &RequestContext,
     consumer: &Arc<Consumer>,
     request: &ShareFetchRequest,
-    partitions: BTreeSet<TopicPartition>,
+    partitions: Partitions,
 ) -> Vec<(TopicPartition, Result<Acquired, Error>)> {
     let size = |requested: i32| u32::try_from(requested).unwrap_or(0);
     let limit =
@@ -157,15 +165,14 @@ async fn fetch(
         return Vec::new();
     }
     let fetch = Fetch {
-        partitions: partitions.clone(),
+        partitions: Arc::clone(&partitions),
         records_max: size(request.max_records) as usize,
         bytes_max: size(request.max_bytes).min(bounds::FETCH_BYTES_MAX) as usize,
         wait: Duration::from_millis(size(request.max_wait_ms).min(bounds::WAIT_MS_MAX).into()),
     };
     let fetched = call.session.share_fetch(consumer, fetch).await;
-    let fetched = fetched.unwrap_or_else(|error| {
-        partitions.into_iter().map(|at| (at, Err(error.clone()))).collect()
-    });
+    let fetched = fetched
+        .unwrap_or_else(|error| partitions.iter().map(|at| (*at, Err(error.clone()))).collect());
     if let Some(limit) = limit {
         let batches =
             fetched.iter().flat_map(|(_, result)| result.iter()).flat_map(|it| &it.batches);

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::feeds::share::Consumer;
+use kontiki_broker::feeds::share::{Consumer, Partitions};
 use kontiki_broker::groups::coordinator::TopicPartition;
 use kontiki_storage::id::TopicId;
 use uuid::Uuid;
@@ -48,7 +48,7 @@ pub(super) fn advance(
     (group, member): (&Option<GroupId>, &Option<StrBytes>),
     epoch: i32,
     change: impl FnOnce(&mut BTreeSet<TopicPartition>),
-) -> Result<(Arc<Consumer>, BTreeSet<TopicPartition>), Refusal> {
+) -> Result<(Arc<Consumer>, Partitions), Refusal> {
     let group = group.as_ref().map(|it| it.0.to_string()).unwrap_or_default();
     let member = member.as_ref().map(ToString::to_string).unwrap_or_default();
     if group.is_empty() || !(1..=MEMBER_BYTES_MAX).contains(&member.len()) {
@@ -71,7 +71,7 @@ pub(super) fn advance(
         }
         // The member keeps the records that it holds.
         let consumer = known.unwrap_or_else(|| call.session.share_consumer(&key.0, &key.1));
-        let (connection, partitions) = (call.connection.number, BTreeSet::new());
+        let (connection, partitions) = (call.connection.number, Partitions::default());
         all.insert(
             key.clone(),
             ShareSession { connection, next_epoch: epoch, partitions, consumer },
@@ -81,7 +81,7 @@ pub(super) fn advance(
     let missing =
         || Refusal::new(ResponseError::ShareSessionNotFound, "open a session with epoch 0");
     if epoch == FINAL_EPOCH {
-        return all.remove(&key).map(|it| (it.consumer, BTreeSet::new())).ok_or_else(missing);
+        return all.remove(&key).map(|it| (it.consumer, Partitions::default())).ok_or_else(missing);
     }
     let session = all.get_mut(&key).ok_or_else(missing)?;
     if epoch != session.next_epoch {
@@ -89,12 +89,12 @@ pub(super) fn advance(
         return Err(Refusal::new(ResponseError::InvalidShareSessionEpoch, reason));
     }
     session.next_epoch = epoch.checked_add(1).unwrap_or(1);
-    change(&mut session.partitions);
+    change(Arc::make_mut(&mut session.partitions));
     if session.partitions.len() > PARTITIONS_MAX {
         all.remove(&key);
         let reason =
             format!("a share session has at most {PARTITIONS_MAX} partitions: add members");
         return Err(Refusal::new(ResponseError::InvalidRequest, reason));
     }
-    Ok((Arc::clone(&session.consumer), session.partitions.clone()))
+    Ok((Arc::clone(&session.consumer), Arc::clone(&session.partitions)))
 }

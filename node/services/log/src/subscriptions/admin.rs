@@ -339,7 +339,9 @@ impl Log {
                     let end = size.last_stable_offset.unwrap_or(size.high_watermark);
                     let is_new = id.0 >= row.next_partition.0;
                     let from = if is_new || row.start == Start::Earliest { first } else { end };
-                    let position = committed.get(id).copied().unwrap_or(from);
+                    let start =
+                        row.feed.as_ref().and_then(|it| it.start_offset.filter(|_| !is_new));
+                    let position = committed.get(id).copied().or(start).unwrap_or(from);
                     Ok((position.clamp(first, end), end))
                 }
             };

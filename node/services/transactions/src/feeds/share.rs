@@ -16,7 +16,7 @@ mod settings;
 pub(super) use self::admin::CREATING_MAX;
 pub use self::admin::Progress;
 pub(super) use self::cleanup::run as clean_up;
-pub use self::consumer::{Acknowledgement, Consumer, Fetch, Outcome};
+pub use self::consumer::{Acknowledgement, Consumer, Fetch, Outcome, Partitions};
 pub use self::names::QueueNames;
 pub use self::records::{Acquired, AcquiredRange};
 pub use self::settings::{OffsetReset, Settings};

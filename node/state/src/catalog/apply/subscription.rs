@@ -35,7 +35,7 @@ pub(super) fn create(
         if !is_reset || existing.share().is_none() {
             return Err(Rejection::SubscriptionExists(create.name.clone()));
         }
-        replaced = Some(existing.id);
+        replaced = Some((existing.id, existing.next_partition));
     }
     if create.pattern.len() > PATTERN_BYTES_MAX {
         let expected = format!("at most {PATTERN_BYTES_MAX} bytes");
@@ -54,7 +54,7 @@ pub(super) fn create(
     if let Some(queue) = queue.filter(|it| it.queue.is_some()).map(|it| it.topic) {
         super::delete_topic::delete(catalog, stamp, queue, batch)?;
     }
-    if let Some(id) = replaced {
+    if let Some((id, _)) = replaced {
         catalog.remove_subscription(id, batch);
     }
     // Use the next catalog version as the id. It is unique, because every command increases the
@@ -67,7 +67,8 @@ pub(super) fn create(
         syntax: create.syntax,
         filter: create.filter.clone(),
         start: create.start,
-        next_partition: catalog.counters.next_partition,
+        // A reset must not hide the partitions that were added since the group began to read.
+        next_partition: replaced.map_or(catalog.counters.next_partition, |(_, next)| next),
         created_ms: stamp.time_ms,
         request: create.request,
         feed: create.feed.clone(),

@@ -41,6 +41,8 @@ const FAILED_SETTINGS: [(&str, &str); 2] =
     [("retention_ms", "604800000"), ("message_bytes_max", "64MiB")];
 
 type SettingMap = BTreeMap<String, String>;
+/// The names of feeds, and the ids and names of queues.
+pub(super) type Objects = (Vec<String>, Vec<(TopicId, String)>);
 
 /// A share group's progress in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -145,16 +147,12 @@ pub(super) fn feeds<'a>(
     named.filter(|row| row.share().is_some())
 }
 
-/// Returns the names of the feeds, and those of the queues, that have the prefix and are selected.
-pub(super) fn objects(
-    catalog: &Catalog,
-    prefix: &str,
-    selects: impl Fn(&str) -> bool,
-) -> [Vec<String>; 2] {
+/// Returns the feeds and queues whose names have the prefix and are selected.
+pub(super) fn objects(catalog: &Catalog, prefix: &str, selects: impl Fn(&str) -> bool) -> Objects {
     let queues = catalog.active_topics_after(prefix).take_while(|it| it.name.starts_with(prefix));
-    let queues = queues.filter(|it| it.queue.is_some()).map(|it| it.name.clone());
+    let queues = queues.filter(|it| it.queue.is_some()).map(|it| (it.topic, it.name.clone()));
     let feeds = feeds(catalog, prefix).map(|it| it.name.clone());
-    [feeds.filter(|it| selects(it)).collect(), queues.filter(|it| selects(it)).collect()]
+    (feeds.filter(|it| selects(it)).collect(), queues.filter(|(_, it)| selects(it)).collect())
 }
 
 fn setting_map(pairs: &[(&str, &str)]) -> SettingMap {
@@ -181,6 +179,17 @@ impl Feeds {
             queue.is_some_and(|it| it.name.starts_with(&prefix))
                 || feeds(catalog, &prefix).next().is_some()
         })
+    }
+
+    /// Refuses the feed of a share group, whose next fetch would start at the group's default.
+    ///
+    /// # Errors
+    /// The subscription with this name is such a feed.
+    pub fn check_not_share(&self, name: &str) -> Result<(), Error> {
+        let share = self.node.catalog.read(|it| it.subscription_named(name)?.share().cloned());
+        let Some(SharePartition { group, .. }) = share else { return Ok(()) };
+        let expected = format!("not a part of share group {group:?}: reset or delete the group");
+        Err(Error::invalid("subscription", name, &expected))
     }
 
     /// Creates what a partition lacks. Returns its plan, and the id of its queue.
@@ -294,20 +303,17 @@ impl Feeds {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let selects = |name: &str| topic.is_none() || names::topic_of(name) == topic;
         let found = self.node.catalog.read(|it| objects(it, &names::group_prefix(group), selects));
-        let has_any = found.iter().any(|names| !names.is_empty());
+        let has_any = !found.0.is_empty() || !found.1.is_empty();
         self.delete_objects(found).await.map(|()| has_any)
     }
 
-    pub(super) async fn delete_objects(
-        &self,
-        [feeds, queues]: [Vec<String>; 2],
-    ) -> Result<(), Error> {
+    pub(super) async fn delete_objects(&self, (feeds, queues): Objects) -> Result<(), Error> {
         let delete_feed = |name: String| async move {
             ignore(Kind::NotFound, self.log.delete_subscription(&name).await)
         };
         stream::iter(feeds).map(Ok).try_for_each_concurrent(CREATING_MAX, delete_feed).await?;
-        let delete_queue = |name: String| async move {
-            ignore(Kind::NotFound, self.queues.delete_queue(&name).await)
+        let delete_queue = |(id, name): (TopicId, String)| async move {
+            ignore(Kind::NotFound, self.queues.delete_queue_by_id(id, &name).await)
         };
         stream::iter(queues).map(Ok).try_for_each_concurrent(CREATING_MAX, delete_queue).await
     }
@@ -326,7 +332,8 @@ impl Feeds {
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         let rows: Vec<(Subscription, TopicPartition, Plan)> = self.node.catalog.read(|catalog| {
             let planned = |row: &Subscription| {
-                let at = row.share().filter(|it| selects(&row.pattern, it.at.partition))?.at;
+                let share = row.share().filter(|it| !it.is_queue_deleted);
+                let at = share.filter(|it| selects(&row.pattern, it.at.partition))?.at;
                 Some((row.clone(), at, Plan::new(catalog, group, at).ok()?))
             };
             feeds(catalog, &names::group_prefix(group)).filter_map(planned).collect()
@@ -351,7 +358,6 @@ impl Feeds {
         let lag = lag.ok_or_else(|| Error::unknown_topic(&plan.topic))?;
         let (position, end) = lag.outcome?;
         let Plan { topic, name: queue, .. } = plan;
-        check_queue_kept(&row)?;
         if self.queues.queue(&queue).is_err() {
             let (end, waiting) = (end.max(position), lag.records);
             return Ok(Progress { topic, at, start: position, end, waiting, oldest_ms: None });

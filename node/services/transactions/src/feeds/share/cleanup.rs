@@ -12,7 +12,7 @@ use kontiki_state::catalog::{Catalog, SharePartition};
 use kontiki_state::partition::read;
 use kontiki_storage::id::{ShardId, SubscriptionId};
 
-use super::admin::{feeds, objects, source};
+use super::admin::{Objects, feeds, objects, source};
 use super::{names, records};
 use crate::feeds::Feeds;
 
@@ -69,7 +69,7 @@ pub(crate) async fn run(service: &Arc<Feeds>) {
     }
 }
 
-fn orphans(catalog: &Catalog) -> [Vec<String>; 2] {
+fn orphans(catalog: &Catalog) -> Objects {
     let is_deleted = |id| !catalog.is_restoring() && source(catalog, id).is_none();
     objects(catalog, SharePartition::PREFIX, |it| names::topic_of(it).is_some_and(is_deleted))
 }

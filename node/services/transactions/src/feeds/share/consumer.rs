@@ -28,8 +28,10 @@ use crate::feeds::Feeds;
 const RECEIVE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// A fetch waits this much longer for the receives that it has started.
 const RECEIVE_GRACE: Duration = Duration::from_secs(2);
-/// A fetch that has records waits this long for the partitions that earlier ones have left out.
-const LINGER: Duration = Duration::from_millis(100);
+/// A fetch that has records waits for the partitions that earlier ones have left out: twice as long
+/// as their last receive took, within these limits.
+const LINGER_MIN: Duration = Duration::from_millis(100);
+const LINGER_MAX: Duration = Duration::from_secs(2);
 /// The attempts to settle leases, and their interval. Clients do not repeat the acknowledgements in
 /// a fetch.
 const SETTLE_ATTEMPTS: usize = 3;
@@ -42,11 +44,14 @@ const FAILURE_DELAY: Duration = Duration::from_millis(200);
 /// message, to learn the size.
 const UNMEASURED_PARTITIONS_MAX: usize = 16;
 
+/// The partitions that a member reads, shared between its session and its fetch.
+pub type Partitions = Arc<BTreeSet<TopicPartition>>;
+
 /// A request for records.
 #[derive(Debug, Clone)]
 pub struct Fetch {
     /// The partitions to read.
-    pub partitions: BTreeSet<TopicPartition>,
+    pub partitions: Partitions,
     /// Maximum number of records.
     pub records_max: usize,
     /// The size at which the response takes no further record.
@@ -80,6 +85,8 @@ pub struct Consumer {
     recipient: Recipient,
     slots: Mutex<BTreeMap<TopicPartition, Slot>>,
     received: Notify,
+    /// Held by a fetch that lingers, so that the messages that it will take do not return.
+    lingering: tokio::sync::Mutex<()>,
     has_warned: AtomicBool,
 }
 
@@ -93,10 +100,20 @@ struct Slot {
     is_busy: bool,
     /// Whether messages have come too late for a slow member, since the queue last had no backlog.
     is_left_out: bool,
+    /// The duration of the last receive that had messages.
+    receive_time: Duration,
+    /// Orders the partitions by their last turn in a response.
+    turn: u64,
     /// The mean size of the last messages; 0 before the first.
     message_bytes: usize,
     /// The receipts of the delivered records, and the ends of their leases, by offset.
     leases: BTreeMap<u64, (String, Instant)>,
+}
+
+impl Slot {
+    fn is_ready(&self) -> bool {
+        matches!(self.phase, Phase::Received(..) | Phase::Failed(_))
+    }
 }
 
 #[derive(Default)]
@@ -123,8 +140,8 @@ impl Feeds {
     #[must_use]
     pub fn share_consumer(self: &Arc<Self>, group: &str, recipient: Recipient) -> Arc<Consumer> {
         let (feeds, group, slots) = (Arc::clone(self), group.to_owned(), Mutex::default());
-        let (received, has_warned) = Default::default();
-        Arc::new(Consumer { feeds, group, recipient, slots, received, has_warned })
+        let (received, lingering, has_warned) = Default::default();
+        Arc::new(Consumer { feeds, group, recipient, slots, received, lingering, has_warned })
     }
 }
 
@@ -151,8 +168,7 @@ impl Consumer {
         let mut is_first = true;
         loop {
             let received = self.received.notified();
-            if self.has_slot(fetch, |it| matches!(it.phase, Phase::Received(..) | Phase::Failed(_)))
-            {
+            if self.has_slot(fetch, Slot::is_ready) {
                 break;
             }
             let is_open = Instant::now() < until && !self.feeds.node.is_stopping();
@@ -168,10 +184,14 @@ impl Consumer {
         }
         // Otherwise, a slow member would only ever get the records of its fastest partition.
         let is_awaited = |it: &Slot| it.is_left_out && matches!(it.phase, Phase::Receiving(_));
-        let until = Instant::now() + LINGER;
+        let (_lingering, since) = (self.lingering.lock().await, Instant::now());
         loop {
             let received = self.received.notified();
-            if !self.has_slot(fetch, is_awaited) || timeout_at(until, received).await.is_err() {
+            let awaited =
+                self.slots().values().filter(|it| is_awaited(it)).map(|it| it.receive_time).max();
+            let Some(longest) = awaited else { break };
+            let until = since + (2 * longest).clamp(LINGER_MIN, LINGER_MAX);
+            if timeout_at(until, received).await.is_err() {
                 break;
             }
         }
@@ -198,8 +218,13 @@ impl Consumer {
     fn take(&self, fetch: &Fetch) -> Taken {
         let (mut slots, mut taken) = (self.slots(), Vec::new());
         let (mut records_left, mut bytes) = (fetch.records_max, 0);
-        for at in &fetch.partitions {
-            let Some(slot) = slots.get_mut(at) else { continue };
+        let turn = 1 + slots.values().map(|slot| slot.turn).max().unwrap_or(0);
+        let ready =
+            slots.iter_mut().filter(|(at, it)| it.is_ready() && fetch.partitions.contains(at));
+        let mut ready = Vec::from_iter(ready);
+        // The receives together can have more than a response takes.
+        ready.sort_by_key(|(_, slot)| slot.turn);
+        for (at, slot) in ready {
             match std::mem::take(&mut slot.phase) {
                 Phase::Failed(error) => taken.push((*at, Err(error))),
                 Phase::Received(mut copies, since)
@@ -220,7 +245,7 @@ impl Consumer {
                     if !rest.is_empty() {
                         slot.phase = Phase::Received(rest, since);
                     }
-                    records_left -= count;
+                    (records_left, slot.turn) = (records_left - count, turn);
                     taken.push((*at, Ok(copies)));
                 }
                 phase @ (Phase::Idle | Phase::Receiving(_) | Phase::Received(..)) => {
@@ -242,7 +267,7 @@ impl Consumer {
         let (mut slots, now) = (self.slots(), Instant::now());
         let busy = slots.values().filter(|slot| slot.is_busy).count();
         let wait = until.saturating_duration_since(now).min(RECEIVE_WAIT_MAX);
-        for at in &fetch.partitions {
+        for at in fetch.partitions.iter() {
             let slot = slots.entry(*at).or_default();
             if matches!(slot.phase, Phase::Idle) {
                 // The busy partitions divide a response, and so do all in case they become busy.
@@ -259,6 +284,7 @@ impl Consumer {
     }
 
     async fn receive(self: Arc<Self>, at: TopicPartition, max: usize, wait: Duration) {
+        let started = Instant::now();
         let received = Box::pin(self.lease(at, max, wait)).await;
         if let Err(error) = &received {
             // Java's client does not show the reason.
@@ -271,6 +297,9 @@ impl Consumer {
         let (since, is_busy) = (Instant::now(), received.as_ref().is_ok_and(|it| !it.is_empty()));
         if let Some(slot) = self.slots().get_mut(&at) {
             slot.is_busy = is_busy;
+            if is_busy {
+                slot.receive_time = since - started;
+            }
             if let Ok(copies) = &received {
                 slot.is_left_out &= copies.len() == max;
                 let bytes: usize = copies.iter().map(|it| records::bytes_of(&it.message)).sum();
@@ -285,6 +314,7 @@ impl Consumer {
         self.received.notify_waiters();
         if is_busy {
             sleep(HOLD).await;
+            drop(self.lingering.lock().await);
             Box::pin(self.return_untaken(at, since)).await;
         }
     }
@@ -298,10 +328,15 @@ impl Consumer {
             Some((Arc::clone(&slot.attachment.as_ref()?.1), copies))
         });
         if let Some((consumer, copies)) = untaken {
-            let returned = copies.into_iter().map(|it| (it.message.receipt, Action::Return));
-            // After a failure, the messages return when their leases end.
-            let _ = self.settle(&consumer.queue, returned.collect()).await;
+            self.return_copies(&consumer, copies).await;
         }
+    }
+
+    /// Ends the leases of messages that the member was not sent, without using a delivery.
+    async fn return_copies(&self, consumer: &Attachment, copies: Vec<Copy>) {
+        let returned = copies.into_iter().map(|it| (it.message.receipt, Action::Return));
+        // After a failure, the messages return when their leases end.
+        let _ = self.settle(&consumer.queue, returned.collect()).await;
     }
 
     /// Receives from a partition's queue. Returns the copies by ascending offset.
@@ -434,21 +469,25 @@ impl Consumer {
     }
 
     async fn settle_some(&self, queue: &str, some: &[(String, Action)]) -> Result<(), Error> {
-        let mut attempts = 0;
+        let (mut attempts, mut unknown) = (0, None);
         loop {
-            let settle = |(receipt, action): &(String, Action)| {
-                // Unlike an acknowledgement, a deletion succeeds if an earlier attempt has.
-                let is_repeated = attempts > 0 && matches!(action, Action::Acknowledge);
-                let action = if is_repeated { Action::Delete } else { *action };
-                Settle { receipt: receipt.clone(), action, cause: None }
+            let settle = |(receipt, action): &(String, Action)| Settle {
+                receipt: receipt.clone(),
+                action: *action,
+                cause: None,
             };
-            let settlements = some.iter().map(settle).collect();
             attempts += 1;
-            match self.feeds.queues.settle(queue, settlements).await {
+            match self.feeds.queues.settle(queue, some.iter().map(settle).collect()).await {
                 Err(error) if is_transient(&error) && attempts < SETTLE_ATTEMPTS => {
+                    unknown = unknown.or((error.kind == Kind::Unknown).then_some(error));
                     sleep(SETTLE_INTERVAL).await;
                 }
-                settled => return settled?.into_iter().try_for_each(|it| it.map(drop)),
+                settled => {
+                    let all =
+                        settled.and_then(|all| all.into_iter().try_for_each(|it| it.map(drop)));
+                    // An earlier attempt may have ended the lease that this one has missed.
+                    return all.map_err(|error| unknown.unwrap_or(error));
+                }
             }
         }
     }
@@ -456,13 +495,17 @@ impl Consumer {
     /// Releases the member's records. Those that it was sent have used a delivery.
     #[boxed]
     pub async fn close(&self) {
-        let partitions = Vec::from_iter(self.slots().keys().copied());
-        join_all(partitions.into_iter().map(|at| self.return_untaken(at, Instant::now()))).await;
+        // Each partition is closed by itself, because a running receive must not end meanwhile.
+        let close = async |Slot { attachment, phase, .. }| {
+            let Some((_, consumer)) = attachment else { return };
+            if let Phase::Received(copies, _) = phase {
+                self.return_copies(&consumer, copies).await;
+            }
+            // After a failure, this node's heartbeats detach the consumer.
+            let departure = Departure::closed(Some(0), false);
+            let _ = self.feeds.queues.detach(&consumer, departure, false).await;
+        };
         let slots = std::mem::take(&mut *self.slots());
-        let attached = Vec::from_iter(slots.into_values().filter_map(|slot| slot.attachment));
-        let departure = Departure::closed(Some(0), false);
-        // After a failure, this node's heartbeats detach the consumer.
-        join_all(attached.iter().map(|(_, it)| self.feeds.queues.detach(it, departure, false)))
-            .await;
+        join_all(Vec::from_iter(slots.into_values().map(close))).await;
     }
 }
