@@ -1,7 +1,7 @@
 //! Recognizes declarations that change nothing. Applications repeat them at each start, and some
 //! for each message.
 
-use super::{access, alter_topic, bind, exchange, kafka, restore};
+use super::{access, alter_topic, bind, exchange, kafka, restore, subscription};
 use crate::catalog::kafka::KafkaCommand;
 use crate::catalog::{AlterExchange, Catalog, Command, Reply, validate_new};
 use crate::rejection::Rejection;
@@ -44,7 +44,8 @@ impl Catalog {
             Command::CreateSubscription(create) => {
                 let existing = self.subscription_named(&create.name)?;
                 let is_retry = create.request.is_some() && create.request == existing.request;
-                (!is_retry).then(|| Err(Rejection::SubscriptionExists(create.name.clone())))
+                (!is_retry && !subscription::is_reset(create, existing))
+                    .then(|| Err(Rejection::SubscriptionExists(create.name.clone())))
             }
             Command::SetFeedLabel { name, label } => {
                 let feed = self.subscription_named(name)?.feed.as_ref()?;

@@ -24,15 +24,12 @@ pub(super) fn create(
         let expected = "1 to 249 characters from [a-zA-Z0-9._-], and not \".\" or \"..\"";
         return Err(Rejection::invalid("subscription", &create.name, expected));
     }
-    let share_feed = create.feed.as_deref().filter(|feed| feed.share.is_some());
     let mut replaced = None;
     if let Some(existing) = catalog.subscription_named(&create.name) {
         if create.request.is_some() && existing.request == create.request {
             return Ok(Reply::SubscriptionCreated { subscription: existing.id, existed: true });
         }
-        // A share group is reset in one command, so that it always has a position.
-        let is_reset = share_feed.is_some_and(|feed| feed.start_offset.is_some());
-        if !is_reset || existing.share().is_none() {
+        if !is_reset(create, existing) {
             return Err(Rejection::SubscriptionExists(create.name.clone()));
         }
         replaced = Some((existing.id, existing.next_partition));
@@ -50,6 +47,7 @@ pub(super) fn create(
         return Err(Rejection::SubscriptionsLimit(count));
     }
     // The copies of an earlier feed must not be delivered from the new position.
+    let share_feed = create.feed.as_deref().filter(|feed| feed.share.is_some());
     let queue = share_feed.and_then(|feed| catalog.topic_named(&feed.queue));
     if let Some(queue) = queue.filter(|it| it.queue.is_some()).map(|it| it.topic) {
         super::delete_topic::delete(catalog, stamp, queue, batch)?;
@@ -75,6 +73,13 @@ pub(super) fn create(
     };
     catalog.put_subscription(row, batch);
     Ok(Reply::SubscriptionCreated { subscription, existed: false })
+}
+
+/// Whether the command replaces a share group's feed. A reset is one command, so that the group
+/// always has a position.
+pub(super) fn is_reset(create: &CreateSubscription, existing: &Subscription) -> bool {
+    let has_offset = |feed: &Feed| feed.share.is_some() && feed.start_offset.is_some();
+    existing.share().is_some() && create.feed.as_deref().is_some_and(has_offset)
 }
 
 pub(super) fn delete(
