@@ -26,6 +26,8 @@ MEASURES = ["share-rate", "share-memory", "traffic", "zones"]
 # Kontiki queues the first 50,000 records of a backlog ahead, so the rate is measured after them.
 RATE_BACKLOG, RATE_SKIPPED, RATE_MS = 600_000, 60_000, 3000
 MEMORY_BACKLOG, MEMORY_MS_MAX = 100_000, 300_000
+# An idle node returns the memory that it has freed within this time.
+HEAP_TRIM_S = 22
 TRAFFIC_PARTITIONS, TRAFFIC_SKIPPED, TRAFFIC_RECORDS, TRAFFIC_PAUSE_MS = 1000, 100, 300, 20
 ZONE_PARTITIONS, ZONE_RECORDS, ZONE_MS = 12, 60_000, 12_000
 # The node in the clients' rack.
@@ -160,6 +162,8 @@ class Measurement:
     def share_memory(self, cluster: Cluster, system: str) -> None:
         count = self.scaled(MEMORY_BACKLOG)
         topic = self.new_topic(cluster, 1, count * (10 if system == "tenfold" else 1))
+        self.add("memory written", system, anonymous_mib(cluster.node_pids))
+        time.sleep(HEAP_TRIM_S * min(1, self.options.scale))
         self.add("memory before", system, peak := anonymous_mib(cluster.node_pids))
         with ThreadPoolExecutor() as pool:
             drain = pool.submit(self.call, "share", cluster, topic, 0, count, MEMORY_MS_MAX)
@@ -230,6 +234,7 @@ class Measurement:
         rows = [
             (rate, "rate", "kontiki", "kafka-fsync", 1.5),
             (rate, "rate", "kontiki", "kafka", 1),
+            (f"{memory}, after writing: MiB", "memory written", "tenfold", "kontiki", None),
             (f"{memory}, before consuming: MiB", "memory before", "tenfold", "kontiki", None),
             (f"{memory}, peak: MiB", "memory", "tenfold", "kontiki", 1.2),
             ("one busy partition of 1,000: bytes/record", "traffic", "kontiki", "kafka", 1.5),
