@@ -178,20 +178,6 @@ async fn a_partition_that_was_added_before_a_reset_is_read_from_its_start() {
     assert_eq!(member.fetch(9).await.unwrap(), [(0, 1)]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn waiting_records_prevent_a_change_to_read_committed() {
-    let node = node().await;
-    let member = prepare(&node, 1).await;
-    let change = async || {
-        let changes = [(configs::ISOLATION_LEVEL.to_owned(), Some("read_committed".to_owned()))];
-        node.session.alter_kafka_configs(ConfigResource::Group, GROUP, changes.into(), false).await
-    };
-    member.fetch(1).await.unwrap();
-    assert!(change().await.is_err());
-    member.settle(0, Outcome::Accept).await.unwrap();
-    change().await.unwrap();
-}
-
 /// Creates `orders` with `records` records in each partition. Returns a member, and its fetch.
 async fn prepare_partitions(node: &TestNode, partitions: u32, records: usize) -> (Member, Fetch) {
     node.create("orders", partitions, Overrides::default()).await;
@@ -220,7 +206,7 @@ async fn a_member_of_many_partitions_learns_the_size_of_their_records_from_one()
     let node = node().await;
     let (member, fetch) = prepare_partitions(&node, 20, 5).await;
     let mut all = vec![Vec::new(); 20];
-    for _ in 0..40 {
+    while all.iter().flatten().sum::<u64>() < 100 {
         for (partition, count) in counts(&member, &fetch).await {
             all[partition as usize].push(count);
         }

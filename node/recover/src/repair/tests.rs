@@ -179,6 +179,7 @@ fn a_deletion_that_only_one_side_has_is_completed() {
 fn a_share_group_that_would_skip_records_needs_a_reset() {
     for (has_queue, start, needs_reset) in [(true, 0, false), (false, 0, true), (true, 1, true)] {
         let mut cluster = ClusterState::with_topic();
+        cluster.run(0, catalog::Command::SetFeatureLevel { level: FeatureLevel::NEWEST });
         let at = TopicPartition { topic: TopicId(1), partition: 0 };
         let share = Some(SharePartition { group: "g".to_owned(), at, is_queue_deleted: false });
         let (name, start_offset) = ("kontiki.share.g.t.1.0".to_owned(), Some(start));

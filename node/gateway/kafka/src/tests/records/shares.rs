@@ -1,8 +1,12 @@
 //! Tests of the share group APIs.
 
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use kafka_protocol::messages::share_fetch_request::{self as wire, AcknowledgementBatch};
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatRequest, IncrementalAlterConfigsRequest, ShareFetchRequest,
+    ShareGroupHeartbeatRequest,
 };
 
 use super::*;
@@ -87,4 +91,26 @@ async fn records_arrive_unchanged_and_a_closed_connection_releases_them() {
         .with_subscribed_topic_names(Some(vec![topic()]))
         .with_topic_partitions(Some(Vec::new()));
     assert_eq!(two.call(1, &other).await.error_code, 69);
+}
+
+/// Sets a config of the group, and returns the error code.
+async fn configure(client: &mut Client, name: &str, value: &str) -> i16 {
+    let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
+    let group =
+        AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("g"));
+    let request = IncrementalAlterConfigsRequest::default()
+        .with_resources(vec![group.with_configs(vec![config])]);
+    client.call(1, &request).await.responses[0].error_code
+}
+
+#[tokio::test]
+async fn waiting_records_prevent_a_change_to_read_committed() {
+    let (_node, mut client) = setup().await;
+    let id = join(&mut client, "one").await;
+    produce_batch(&mut client, 9, batch(&["a"], Compression::None, None)).await;
+    assert_eq!(configure(&mut client, "share.auto.offset.reset", "earliest").await, 0);
+    client.call(1, &share_fetch("one", id, 0, &[])).await;
+    assert_eq!(configure(&mut client, "share.isolation.level", "read_committed").await, 40);
+    client.call(1, &share_fetch("one", id, 1, &[0]).with_max_records(0)).await;
+    assert_eq!(configure(&mut client, "share.isolation.level", "read_committed").await, 0);
 }

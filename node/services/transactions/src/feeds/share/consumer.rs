@@ -184,13 +184,15 @@ impl Consumer {
         }
         // Otherwise, a slow member would only ever get the records of its fastest partition.
         let is_awaited = |it: &Slot| it.is_left_out && matches!(it.phase, Phase::Receiving(_));
+        // The leases of the received messages must not end meanwhile.
+        let limit = LINGER_MAX.min(self.lock_duration() / 4);
         let (_lingering, since) = (self.lingering.lock().await, Instant::now());
         loop {
             let received = self.received.notified();
             let awaited =
                 self.slots().values().filter(|it| is_awaited(it)).map(|it| it.receive_time).max();
             let Some(longest) = awaited else { break };
-            let until = since + (2 * longest).clamp(LINGER_MIN, LINGER_MAX);
+            let until = since + (2 * longest).max(LINGER_MIN).min(limit);
             if timeout_at(until, received).await.is_err() {
                 break;
             }
@@ -258,8 +260,11 @@ impl Consumer {
 
     /// Returns a time at which a lease that starts now has ended. The queue decides the exact time.
     fn lease_end(&self) -> Instant {
-        Instant::now()
-            + Duration::from_millis(self.feeds.share_settings(&self.group).lock_ms.into())
+        Instant::now() + self.lock_duration()
+    }
+
+    fn lock_duration(&self) -> Duration {
+        Duration::from_millis(self.feeds.share_settings(&self.group).lock_ms.into())
     }
 
     /// Starts the receives of idle partitions.
@@ -277,6 +282,8 @@ impl Consumer {
                     bytes => fetch.bytes_max.div_ceil(bytes.max(1)),
                 };
                 let max = fetch.records_max.min(fitting).div_ceil(sharing).min(MESSAGES_MAX);
+                // A fetch lingers for this receive, which must not wait for new records.
+                let wait = if slot.is_left_out { Duration::ZERO } else { wait };
                 slot.phase = Phase::Receiving(now);
                 self.feeds.node.spawn("share receive", Arc::clone(self).receive(*at, max, wait));
             }
