@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from checks import equal, require
+from checks import Failure, equal, require
 from clients import TIMEOUT_S
 from confluent_kafka import TopicPartition
 from plan import Arguments, Draw, operation
@@ -10,6 +10,7 @@ from topic_model import Topic
 from topic_writers import any_topic, draw_producer, get_topic, kafka_producer
 from world import World
 
+from kontiki import NotFoundError
 from kontiki.v1 import groups_pb2
 
 
@@ -73,8 +74,11 @@ def commit_offsets_in_transaction(
 
 def check_lag(world: World, model: Topic) -> None:
     if any(partition.committed is not None for partition in model.partitions):
-        # The offsets of a Kafka transaction may be applied after the response.
-        world.eventually(lambda: compare_group(world, model))
+        try:
+            # The offsets of a Kafka transaction may be applied after the response.
+            world.eventually(lambda: compare_group(world, model))
+        except NotFoundError:
+            raise Failure("commit", f"the group {model.name} is gone with its offsets") from None
 
 
 def compare_group(world: World, model: Topic) -> None:
