@@ -131,7 +131,7 @@ async fn a_deleted_queue_needs_a_reset_and_a_deleted_group_leaves_nothing() {
     assert!(!has_queue(&node, &queues(&node).failed));
 }
 
-/// Drops a future after `polls` polls, as the death of its node would. Returns whether it has ended.
+/// Drops a future after `polls` polls, as the death of its node would. Returns whether it ended.
 async fn interrupt(future: impl Future, mut polls: usize) -> bool {
     let mut future = pin!(future);
     poll_fn(|context| {
