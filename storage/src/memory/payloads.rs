@@ -28,7 +28,7 @@ const CONCURRENT_READS: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// Maximum size of a segment in bytes. No payload may be larger.
+    /// Maximum size of a segment in bytes. A larger payload gets its own segment, as on disk.
     pub segment_bytes: u32,
 }
 
@@ -83,7 +83,7 @@ impl PayloadsDevice {
             all.extend(frames.frames.iter().map(|(offset, frame)| PayloadLocation {
                 segment: *segment,
                 offset: *offset,
-                length: u32::try_from(frame.payload.len()).expect("a payload fits in a segment"),
+                length: u32::try_from(frame.payload.len()).expect("a payload is below 4 GiB"),
                 crc: frame.crc,
             }));
         }
@@ -159,7 +159,7 @@ impl PayloadsDevice {
         let location = PayloadLocation {
             segment: id,
             offset: u32::try_from(segment.bytes).expect("segments are below 4 GiB"),
-            length: u32::try_from(payload.len()).expect("a payload fits in a segment"),
+            length: u32::try_from(payload.len()).expect("a payload is below 4 GiB"),
             crc: crc32c::crc32c(payload),
         };
         segment.bytes += size;
@@ -246,10 +246,6 @@ impl Payloads for MemoryPayloads {
         let _ = shard;
         let mut device = self.disk.payloads();
         device.status.check_writable(self.epoch)?;
-        let limit = u64::from(self.options.segment_bytes).saturating_sub(2 * HEADER_BYTES);
-        if let Some(large) = payloads.iter().find(|payload| payload.len() as u64 > limit) {
-            return Err(Error::TooLarge { what: "payload", size: large.len() as u64, limit });
-        }
         if payloads.is_empty() {
             return Ok(Vec::new());
         }

@@ -144,6 +144,15 @@ fn payloads_can_be_lost_and_corrupted() {
     assert!(matches!(payloads.read(first), Err(Error::Corrupt { .. })));
 }
 
+#[test]
+fn a_payload_that_exceeds_a_segment_gets_its_own() {
+    let payloads = MemoryPayloads::open(&Disk::new(), Options { segment_bytes: 200 });
+    let all = [10, 500, 10].map(|size| vec![1; size].into());
+    let stored = payloads.append(ShardId(1), &all).unwrap();
+    assert!(stored[0].segment < stored[1].segment && stored[1].segment < stored[2].segment);
+    assert_eq!(payloads.read(stored[1]).unwrap(), all[1]);
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     Write(Vec<(u8, Option<u8>)>),
