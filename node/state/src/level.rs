@@ -222,8 +222,12 @@ impl FeatureLevel {
     pub const OWNED_DEFINITIONS: Self = Self(10);
     /// The feature level from which Kafka's share groups exist.
     pub const SHARE_GROUPS: Self = Self(10);
+    /// The feature level from which the catalog stores whether a user is local.
+    pub const LOCAL_USERS: Self = Self(11);
+    /// The feature level from which a restore or switch uses up no attempt of a message in flight.
+    pub const RESTORED_LEASES: Self = Self(11);
     /// The newest level that this release supports.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
 }
 
 impl fmt::Display for FeatureLevel {
