@@ -18,6 +18,7 @@ mod read;
 mod record;
 mod restore;
 mod standby;
+mod status;
 mod switch;
 mod target;
 
@@ -32,6 +33,7 @@ pub use self::begin::BackupInfo;
 use self::copies::Copies;
 pub use self::read::{BackupPart, BackupPartStream, part_to_wire};
 pub use self::restore::BackupContents;
+pub use self::status::BackupStatus;
 pub use self::switch::{Switch, SwitchStatus, SwitchStep};
 
 /// The backup and restore service of a node.
