@@ -38,6 +38,7 @@ use self::edit::Edit;
 pub use self::edit::Report;
 pub use self::handler::Handler;
 pub use self::ownership::Owner;
+pub use self::ownership::lookup::Owned;
 pub use self::planner::{Change, DEFINITIONS_MAX, Problem, bytes_max};
 
 /// The changes that definitions need, or else their problems.

@@ -4,6 +4,8 @@
 //! written before the object is created and cleared after it is deleted, so an interrupted change
 //! leaves no object without its owner. The owner's next plan clears those without an object.
 
+pub(crate) mod lookup;
+
 use std::collections::BTreeMap;
 
 use base64::Engine as _;
@@ -143,6 +145,10 @@ fn key(definition: &Definition) -> ParameterKey {
     } else {
         record_name(&definition.title())
     };
+    key_of(name)
+}
+
+fn key_of(name: String) -> ParameterKey {
     ParameterKey { component: Component::Owner, host: host::DEFAULT.to_owned(), name }
 }
 

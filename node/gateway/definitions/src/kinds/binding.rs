@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use kontiki_broker::exchanges::{BindingSpec, BindingTarget, PatternSyntax};
+use kontiki_broker::topology::Edge;
 use kontiki_state::catalog::{
     self, Argument, Bind, BindingId, Catalog, Command, Destination, ExchangeKind, Route, sns,
 };
@@ -59,12 +60,9 @@ pub struct Binding {
 
 impl Binding {
     fn of(row: &catalog::Binding, catalog: &Catalog) -> Self {
-        let Route { source: exchange, destination, key, syntax, arguments } = row.route.clone();
-        let syntax = (syntax == PatternSyntax::Nats).then_some(Syntax::Nats);
-        let labels = Texts(row.labels.clone());
-        let mut binding = Self { exchange, key, syntax, labels, ..Self::default() };
+        let mut binding = Self { labels: Texts(row.labels.clone()), ..Self::of_route(&row.route) };
         (binding.filter, binding.filter_language) = filter::exported(row.filter.as_ref());
-        match destination {
+        match row.route.destination.clone() {
             Destination::Queue(id) => match catalog.topic(id) {
                 Some(to) if to.queue.is_none() => binding.topic = Some(to.name.clone()),
                 to => binding.queue = to.map(|to| to.name.clone()),
@@ -78,6 +76,24 @@ impl Binding {
                 binding.queue = Some(name);
             }
         }
+        binding
+    }
+
+    /// Returns the fields that identify a binding.
+    pub(crate) fn of_edge(edge: &Edge) -> Self {
+        let route = Self::of_route(&edge.binding.route);
+        match edge.to.clone() {
+            BindingTarget::Queue(name) => Self { queue: Some(name), ..route },
+            BindingTarget::Topic(name) => Self { topic: Some(name), ..route },
+            BindingTarget::Exchange(name) => Self { to_exchange: Some(name), ..route },
+        }
+    }
+
+    /// Returns the fields of a route, except its destination.
+    fn of_route(route: &Route) -> Self {
+        let Route { source: exchange, key, syntax, arguments, .. } = route.clone();
+        let syntax = (syntax == PatternSyntax::Nats).then_some(Syntax::Nats);
+        let mut binding = Self { exchange, key, syntax, ..Self::default() };
         for Argument { name, value } in arguments {
             match value.map(String::from_utf8) {
                 None => binding.present.extend([name]),

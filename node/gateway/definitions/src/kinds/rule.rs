@@ -52,7 +52,7 @@ fn choose<T: Copy + ToString>(
 }
 
 impl Rule {
-    fn of(row: &RuleRow) -> Self {
+    pub(crate) fn of(row: &RuleRow) -> Self {
         let rule = &row.rule;
         let who = match &rule.subject {
             RuleSubject::User(name) if subject(name) == rule.subject => name.clone(),
