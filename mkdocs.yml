@@ -170,6 +170,7 @@ nav:
           - reference/backup.md
           - reference/grace.md
           - reference/recover.md
+          - reference/older-builds.md
           - reference/security.md
           - reference/encryption.md
           - reference/console.md

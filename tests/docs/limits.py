@@ -20,6 +20,7 @@ MAY_NAME_FEATURE_LEVELS = (
     "docs/reference/errors.md",
     "docs/reference/glossary.md",
     "docs/reference/metrics.md",
+    "docs/reference/older-builds.md",
     "docs/reference/settings.md",
     "docs/runbooks/",
 )
