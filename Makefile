@@ -61,7 +61,7 @@ check: ## Test the changed crates and their dependents, and lint them; BASE=HEAD
 	@scripts/check $(BASE)
 
 .PHONY: test
-test: ## Run unit and integration tests, a few simulations, released data and the tutorial's programs
+test: ## Run unit and integration tests, a few simulations, the last release's data and real clients
 	@scripts/prepare test
 	@scripts/test test
 
@@ -69,7 +69,7 @@ test: ## Run unit and integration tests, a few simulations, released data and th
 .PHONY: lint test-compat test-extended test-sim checks
 lint: checks ## Run the format checks, lints and type checks of all languages
 test-compat: checks ## Test third-party clients, the console in a browser, the chart and the packages
-test-extended: checks ## Test the model, the Python package, the manual, encryption and the build cache
+test-extended: checks ## Test older releases' data, the model, Python, the manual, encryption and the build cache
 test-sim: checks ## Run fixed and fresh simulation seeds, and detect a tenth of the deliberate bugs
 lint test-compat test-extended test-sim: ; @:
 checks:
@@ -80,7 +80,7 @@ checks:
 test-all: test ## Run all of the above, release build tests, long simulations and cargo-deny
 	@$(MAKE) --no-print-directory lint test-compat
 	scripts/test extended seeds model-mutants
-	BUILD=release scripts/test integration encrypted released tutorial python docs
+	BUILD=release scripts/test integration encrypted released older-releases tutorial python docs
 	BUILD=release scripts/test clients deployment
 	BUILD=release scripts/test differential
 	BUILD=release scripts/test applications

@@ -38,7 +38,7 @@ from kube import (
 from native_load import BOTH_AUTHORITIES, USER, NativeLoad
 from protocol_load import Access, ProtocolLoad, check_stored
 
-RELEASED_COMMIT = "efd938e"
+RELEASED_COMMIT = "61ffe77"
 NAMES = PRIMARY, RESTORED, STANDBY = "kontiki", "kontiki-restored", "kontiki-standby"
 MISSPELLED = r"settings.telemetry\.log_level=debug"
 BACKUP = "backup.enabled=true", "backup.claimName=backups", "backup.keySecretName=backup-key"

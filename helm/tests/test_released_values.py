@@ -12,7 +12,7 @@ import yaml
 from chart import CHART, Object, render
 
 RELEASED = Path(__file__).with_name("released")
-each_release = pytest.mark.parametrize("release", ["df33928", "efd938e"])
+each_release = pytest.mark.parametrize("release", ["df33928", "efd938e", "61ffe77"])
 NAMED_SCHEMAS = ["properties", "patternProperties", "definitions"]
 
 

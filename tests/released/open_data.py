@@ -25,13 +25,23 @@ import _aws
 import _fields
 import _kafka
 import _level8
+import _level10
 import _native
 from _cluster import TIMEOUT_S, Cluster
 from _rows import Rows, differences
 from harness import Failure
 
 # The feature level of each release's data.
-RELEASES = {"2a7ad36": 7, "df33928": 8, "efd938e": 9, "efd938e-encrypted": 9}
+RELEASES = {
+    "2a7ad36": 7,
+    "df33928": 8,
+    "efd938e": 9,
+    "efd938e-encrypted": 9,
+    "61ffe77": 10,
+    "61ffe77-encrypted": 10,
+}
+# The feature level that the steps of a module need.
+MODULE_LEVELS = {_level8.__name__: 8, _level10.__name__: 10}
 FIXTURES = Path(__file__).resolve().parents[1] / "it" / "released"
 WAYS = ["stored", "power-cut", "backup"]
 DIFFERENCES_SHOWN_MAX = 30
@@ -74,6 +84,13 @@ STEPS: list[Step] = [
     _aws.use_filters,
     _level8.use_conditions_and_feed,
 ]
+# These follow the check of the JSON fields, which describes the prepared transaction.
+LAST_STEPS: list[Step] = [
+    _level8.commit_prepared,
+    _level10.resume_share_group,
+    _level10.use_owner,
+    _level10.read_journaled,
+]
 
 
 class Interrupt(BaseException):
@@ -99,7 +116,7 @@ def unpack(fixtures: Path, way: str, folder: Path) -> None:
 def read_rows(cluster: Cluster, steps: list[Step]) -> list[str]:
     rows: list[str] = []
     for step in steps:
-        if step.__module__ == _level8.__name__ and RELEASES[cluster.fixtures.name] < 8:
+        if RELEASES[cluster.fixtures.name] < MODULE_LEVELS.get(step.__module__, 0):
             continue
         signal.alarm(TIMEOUT_S)
         try:
@@ -162,9 +179,9 @@ def check(fixtures: Path, way: str, folder: Path) -> str:
         elif way == "stored" and RELEASES[fixtures.name] >= 9:
             continue_backup(cluster, backup)
         rows = read_rows(cluster, STEPS)
-        # This changes data that the steps read, and describes the prepared transaction.
+        # This changes data that the steps read.
         fields = check_fields(cluster) if way == "stored" else []
-        rows += read_rows(cluster, [_level8.commit_prepared])
+        rows += read_rows(cluster, LAST_STEPS)
         receipt = cluster.fixture("receipt")
         ack = cluster.run("queue", "ack", "held", receipt, "--even-if-ended")
     if path := os.environ.get("KONTIKI_RELEASED_WRITE"):

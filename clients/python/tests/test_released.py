@@ -17,7 +17,7 @@ import pytest
 import kontiki
 import kontiki.cqrs
 
-RELEASES = ["df33928", "efd938e"]
+RELEASES = ["df33928", "efd938e", "61ffe77"]
 PROTOCOLS = {"__enter__", "__exit__", "__iter__", "__next__", "__len__", "__getitem__", "__call__"}
 
 

@@ -11,7 +11,16 @@
 #[path = "released/checks.rs"]
 mod checks;
 
-// Its examples are the same as those of `df33928`.
+// The examples of the next two are the same as those of `df33928`.
+#[rustfmt::skip]
+#[path = "released/61ffe77"]
+mod v0_2_0 {
+    mod client;
+    mod codes;
+    mod latest;
+    mod messages;
+}
+
 #[rustfmt::skip]
 #[path = "released/efd938e"]
 mod efd938e {

@@ -117,6 +117,8 @@ fn the_released_contract_metrics_and_alerts_still_exist() {
         include_str!("../released/df33928/monitoring.txt"),
         include_str!("../released/efd938e/kontiki.v1.txt"),
         include_str!("../released/efd938e/monitoring.txt"),
+        include_str!("../released/61ffe77/kontiki.v1.txt"),
+        include_str!("../released/61ffe77/monitoring.txt"),
     ] {
         let (removed, _) = contract::compare(&frozen.lines().collect::<Vec<_>>(), &current);
         assert!(removed.is_empty(), "released, but now removed or changed: {removed:#?}");
@@ -125,10 +127,12 @@ fn the_released_contract_metrics_and_alerts_still_exist() {
 
 #[test]
 fn new_incompatible_changes_have_a_reason() {
-    let rows = released::unjustified_changes(
-        include_str!("../../../docs/operate/upgrade.md"),
+    let mut rows =
+        released::unjustified_changes(include_str!("../../../docs/operate/upgrade.md"), "");
+    rows.extend(released::unjustified_changes(
+        include_str!("../../../docs/reference/older-builds.md"),
         include_str!("../released/df33928/incompatible-changes.txt"),
-    );
+    ));
     assert!(
         rows.is_empty(),
         "the reason must start with `Wrong result:` or `Security hole:`; without one, make the \

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::command_line::kontiki;
 
-const RELEASES: [&str; 4] = ["e62d41a", "2a7ad36", "df33928", "efd938e"];
+const RELEASES: [&str; 5] = ["e62d41a", "2a7ad36", "df33928", "efd938e", "61ffe77"];
 /// The releases whose stored data this test checks. `tests/released/open_data.py` checks the later
 /// ones, because that takes Kafka, AMQP and SQS clients.
 const RELEASES_READ_HERE: [&str; 1] = ["e62d41a"];
