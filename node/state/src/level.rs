@@ -226,6 +226,8 @@ impl FeatureLevel {
     pub const LOCAL_USERS: Self = Self(11);
     /// The feature level from which a restore or switch uses up no attempt of a message in flight.
     pub const RESTORED_LEASES: Self = Self(11);
+    /// The feature level from which the policy of an adopted queue or stream spares its contents.
+    pub const SPARED_MESSAGES: Self = Self(11);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(11);
 }

@@ -71,6 +71,7 @@ mod redrive;
 mod reply;
 mod scans;
 mod search;
+mod spared;
 mod state;
 pub mod tracking;
 mod weights;
@@ -95,6 +96,7 @@ pub use self::redrive::{
     RedriveUser, limits as redrive_limits,
 };
 pub use self::reply::{EnqueueReply, Grant, Reply, SettleOutcome};
+pub use self::spared::Spared;
 pub use self::state::{Counts, Demand, GraceState, QueueState, Reservation, Totals, TrackingState};
 pub use self::write::{Predecessor, Write, WriteOnce, WriteResult};
 pub use crate::queue_settings::{

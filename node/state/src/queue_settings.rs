@@ -177,6 +177,10 @@ pub struct QueueSettings {
     /// effect only in a FIFO queue.
     #[cbor(n(43), with = "crate::codec::unset", has_nil)]
     pub retroactive_delay: bool,
+    /// Whether an AMQP client has put the queue under policies. Clients cannot set it. The change
+    /// that sets it [spares](crate::queue::Spared) the stored messages.
+    #[cbor(n(44), with = "crate::codec::unset", has_nil)]
+    pub is_adopted: bool,
 }
 
 /// How deliveries are divided among message priorities.
@@ -366,6 +370,7 @@ impl Default for QueueSettings {
             limit_scope: LimitScope::Stored,
             track_ms: 0,
             retroactive_delay: false,
+            is_adopted: false,
         }
     }
 }

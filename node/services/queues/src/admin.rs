@@ -10,7 +10,7 @@ use kontiki_state::catalog::{AlterTopic, Catalog, FeatureLevel, Topic, host};
 use kontiki_state::queue::{Command, QueueSettings, Reply};
 use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_storage::id::{Offset, PartitionId, ShardId, TopicId};
-use kontiki_topics::queue_settings as settings;
+use kontiki_topics::{adoption, queue_settings as settings};
 
 use crate::consumers::BreakerState;
 use crate::list::MessageBytes;
@@ -197,6 +197,11 @@ impl Queues {
                 settings::set(&mut changed, &name, Some(&value), &defaults)?;
             }
         }
+        // A queue that was adopted at an earlier level has nothing to spare at its next change.
+        changed.is_adopted = adoption::own_settings(&changed).is_some()
+            && (queue.is_adopted
+                || adoption::own_settings(&queue).is_none()
+                    && self.node.supports(FeatureLevel::SPARED_MESSAGES));
         permit(&queue, &changed)?;
         check(name, &changed)?;
         changed.check_level(self.node.feature_level())?;

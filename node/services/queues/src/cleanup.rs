@@ -195,7 +195,9 @@ pub(crate) fn sweep(
                 .unwrap_or(!registry.had_unregistered && state.totals.acquired > 0);
         registry.sweep(now, consumed, &is_live)
     }?;
-    if is_in_grace(shard, queue, reason).unwrap_or(true) {
+    let is_spared =
+        matches!(reason, DeleteReason::Unused) && state.spared.is_some_and(|it| it.keeps_queue);
+    if is_spared || is_in_grace(shard, queue, reason).unwrap_or(true) {
         registry.cancel_deletion();
         return None;
     }

@@ -19,6 +19,7 @@ pub fn own_settings(queue: &QueueSettings) -> Option<QueueSettings> {
     let replaced = label[ADOPTED].as_object()?;
     let (mut own, current) = (queue.clone(), show(queue));
     own.labels.remove(LABEL);
+    own.is_adopted = false;
     for (name, values) in replaced {
         // A value that was changed after the policy had set it is the queue's own.
         if current.get(name).map(String::as_str) == values[1].as_str() {

@@ -10,6 +10,7 @@ use crate::effect::Effect;
 use crate::level::FeatureLevel;
 use crate::partition::Partitions;
 use crate::partition::read::Batch;
+use crate::queue_settings::QueueSettings;
 
 /// Keeps the delivery state of queues consistent with their partitions. All errors are storage
 /// errors.
@@ -20,13 +21,15 @@ pub trait QueueHooks {
     /// Sets a timer that applies a queue's changed settings at `time_ms`. `unordered` is set if a
     /// FIFO queue's delay was shortened, so that new messages can become available before older
     /// ones. It holds the offset below which messages have the old delay, and the time at which
-    /// that delay is over. With `is_retroactive`, those messages get the new delay too.
+    /// that delay is over.
+    /// `change` has the old and the new settings, and `end` is the end of the log.
     fn settings_changed(
         &mut self,
         queue: PartitionId,
         time_ms: i64,
         unordered: Option<(Offset, i64)>,
-        is_retroactive: bool,
+        change: [&QueueSettings; 2],
+        end: Offset,
         batch: &mut WriteBatch,
     );
 

@@ -271,6 +271,7 @@ impl<'a> QueueUpdate<'a> {
             queue.state.reschedule_from = None;
             queue.state.estimated_size = 0;
         }
+        queue.state.end_sparing();
         queue.put(&mut ctx);
         if appended || partition.batches != batches {
             Partitions::put_row(ctx.space, ctx.id, partition, ctx.batch);

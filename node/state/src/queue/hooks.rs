@@ -12,6 +12,7 @@ use crate::level::FeatureLevel;
 use crate::merged::MergedView;
 use crate::partition::read::Batch;
 use crate::partition::{Partitions, QueueHooks};
+use crate::queue::QueueSettings;
 use crate::queue::consumers::ConsumerSummary;
 use crate::queue::machine::{Machine, Queue, Queues};
 
@@ -43,7 +44,8 @@ impl QueueHooks for Queues {
         queue: PartitionId,
         time_ms: i64,
         unordered: Option<(Offset, i64)>,
-        is_retroactive: bool,
+        change @ [_, new]: [&QueueSettings; 2],
+        end: Offset,
         batch: &mut WriteBatch,
     ) {
         if let Some(entry) = self.queues.get_mut(&queue) {
@@ -51,8 +53,9 @@ impl QueueHooks for Queues {
                 let previous_ms =
                     entry.state.unordered.map_or(until_ms, |(_, previous_ms)| previous_ms);
                 entry.state.unordered = Some((end.0, until_ms.max(previous_ms)));
-                entry.state.reschedule_from = is_retroactive.then_some((0, 0));
+                entry.state.reschedule_from = new.retroactive_delay.then_some((0, 0));
             }
+            entry.state.spare(change, end);
             if entry.state.grace.held > 0 {
                 entry.state.grace.review_from = Some(0);
             }

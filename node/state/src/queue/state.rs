@@ -9,6 +9,7 @@ use minicbor::{Decode, Encode};
 
 use super::consumers::ConsumerSummary;
 use super::message::LAST_CLASS;
+use super::spared::Spared;
 use crate::codec;
 use crate::level::FeatureLevel;
 use crate::partition::PartitionState;
@@ -146,6 +147,9 @@ pub struct QueueState {
     /// The state of a [grace period](crate::grace).
     #[cbor(n(37), with = "crate::codec::unset", has_nil)]
     pub grace: GraceState,
+    /// The messages that the queue held when a client's declaration lowered its limits.
+    #[n(38)]
+    pub spared: Option<Spared>,
 }
 
 /// The effects of a grace period on a queue.

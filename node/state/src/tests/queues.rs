@@ -30,6 +30,7 @@ mod restoring;
 mod retention;
 mod rules;
 mod settings_changes;
+mod spared;
 mod sqs;
 mod staging;
 mod tracking;

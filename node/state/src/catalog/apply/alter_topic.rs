@@ -64,7 +64,10 @@ pub(super) fn plan(
     }
     let (old, new) = (existing.settings(), overrides.effective());
     let (old, new) = ((&old, existing.queue.as_deref()), (&new, queue.as_deref()));
-    overrides.grace = overrides.grace.map(|grace| grace.after_change(old, new));
+    // A client's declaration is no consent to the loss of restored messages.
+    if !old.1.zip(new.1).is_some_and(|(old, new)| new.is_adopted && !old.is_adopted) {
+        overrides.grace = overrides.grace.map(|grace| grace.after_change(old, new));
+    }
     let settings_version = current + 1;
     let topic = Topic { overrides, settings_version, queue, ..existing.clone() };
     Ok((altered_reply(&topic), Some(topic)))

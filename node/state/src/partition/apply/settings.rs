@@ -41,6 +41,7 @@ pub(super) fn apply(
     });
     let end = current.log_end_offset;
     let unordered = unordered.map(|(current, _)| (end, now_ms.saturating_add(current.delay_ms)));
+    let old = current.kind.queue().cloned();
     let state = machine.row_mut(partition);
     if state.settings.is_mirror && settings.grace.is_some() {
         state.grace_end = end.0;
@@ -52,16 +53,10 @@ pub(super) fn apply(
     state.settings_version = settings_version;
     lookups::follow_settings(machine, queues, context.reborrow(), partition)?;
     machine.put(partition, context.batch);
-    if let Some(queue) = queue {
+    if let Some((old, new)) = old.as_deref().zip(queue) {
         // The new settings may affect stored messages, for example if the dead-letter queue was
         // removed.
-        queues.settings_changed(
-            partition,
-            now_ms,
-            unordered,
-            queue.retroactive_delay,
-            context.batch,
-        );
+        queues.settings_changed(partition, now_ms, unordered, [old, new], end, context.batch);
         context.effects.push(Effect::QueueChanged { queue: partition });
     }
     Ok(Reply::SettingsUpdated { settings_version })

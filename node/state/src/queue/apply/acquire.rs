@@ -79,6 +79,9 @@ pub(super) fn apply(
             }
             let size = update.size(&next)?;
             update.queue.state.leased_bytes += size;
+            if let Some(spared) = update.queue.state.spared_at(next.offset) {
+                spared.leased.add(size);
+            }
             if !request.polls {
                 limits::meet_demand(&mut update.queue.state, size);
             }
@@ -169,7 +172,7 @@ fn next_deliverable(
         next.base = Some(current.base);
         if !update.ctx.is_legacy() {
             match update.expiry_cause(&mut next, Some(current.append_time_ms))? {
-                None if next.message.is_sqs_delivery && update.is_exhausted(&next.message) => {
+                None if next.message.is_sqs_delivery && update.is_exhausted(&next) => {
                     update.dispose(next, Transfer::AttemptsExhausted)?;
                 }
                 None => return Ok(Some(next)),
@@ -193,7 +196,7 @@ fn next_deliverable(
             search.count_skip();
             continue;
         }
-        if update.is_exhausted(message) {
+        if update.is_exhausted(&next) {
             update.dispose(next, Transfer::AttemptsExhausted)?;
             search.count_skip();
             continue;

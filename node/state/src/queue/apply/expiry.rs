@@ -16,7 +16,7 @@ use super::QueueUpdate;
 use super::purge::{RemovalCause, sweep};
 use crate::queue::message::MessageRow;
 use crate::queue::search::{self, Detached};
-use crate::queue::{Message, batches};
+use crate::queue::{Message, Spared, batches};
 use crate::settings::UNLIMITED;
 
 /// Batches per scan when checking ages.
@@ -50,16 +50,23 @@ struct AgeLimit {
 }
 
 impl QueueUpdate<'_> {
+    /// Returns the time to live that applies to all messages. While some are
+    /// [spared](crate::queue::Spared), the others have a copy of the setting.
+    pub(super) fn time_to_live_ms(&self) -> i64 {
+        let spared = self.queue.state.spared.as_ref();
+        spared.map_or(self.settings.time_to_live_ms, |it| it.time_to_live_ms)
+    }
+
     /// Whether a message or its queue has a time to live of 0.
     pub(super) fn is_immediate(&self, next: &Detached) -> bool {
-        next.message.immediate || self.settings.time_to_live_ms == 0
+        next.message.immediate || self.time_to_live_ms() == 0
     }
 
     /// Whether a message with a time to live of 0 found no consumer when it was stored. A delayed
     /// message looks for one only when it is due.
     pub(super) fn found_no_consumer(&self, offset: Offset, message: &Message) -> bool {
         offset.0 < self.queue.state.consumers.unattended_to
-            && (message.immediate || self.settings.time_to_live_ms == 0)
+            && (message.immediate || self.time_to_live_ms() == 0)
             && !message.ttl_after_delay
     }
 
@@ -81,7 +88,7 @@ impl QueueUpdate<'_> {
         stored_ms: Option<i64>,
     ) -> Result<Option<ExpiryCause>, Error> {
         let (retention_ms, ttl_ms) =
-            (self.settings.retention_ms, lifetime_ms(self.settings.time_to_live_ms));
+            (self.settings.retention_ms, lifetime_ms(self.time_to_live_ms()));
         let own = next.message.expires_ms;
         if retention_ms == UNLIMITED && ttl_ms == UNLIMITED && own.is_none() {
             return Ok(None);
@@ -122,7 +129,7 @@ impl QueueUpdate<'_> {
     /// Starts the queue's time to live for a message whose delay has just ended, and returns its
     /// row. A later call for the same message does not postpone its expiry.
     pub(super) fn start_ttl(&mut self, offset: Offset, mut row: MessageRow) -> MessageRow {
-        let ttl_ms = lifetime_ms(self.settings.time_to_live_ms);
+        let ttl_ms = lifetime_ms(self.time_to_live_ms());
         if row.message.ttl_after_delay && ttl_ms != UNLIMITED {
             search::remove_row(self.queue, &mut self.ctx, offset, &row);
             let at = self.ctx.stamp.time_ms.saturating_add(ttl_ms);
@@ -133,8 +140,14 @@ impl QueueUpdate<'_> {
     }
 
     /// Makes the search for expired messages go back to a message whose lease has ended. The search
-    /// skips leased messages, so this one might otherwise never expire.
+    /// skips leased messages, so this one might otherwise never expire. The same holds for the
+    /// search for messages to drop behind spared ones.
     pub(super) fn rewind_expiry_scan(&mut self, next: &Detached) {
+        if let Some(Spared { end, evict_from: Some(from), .. }) = &mut self.queue.state.spared
+            && next.offset.0 >= *end
+        {
+            *from = next.offset.0.min(*from);
+        }
         if self.is_exempt(next) {
             return;
         }
@@ -172,7 +185,7 @@ impl QueueUpdate<'_> {
         [
             AgeLimit {
                 cause: ExpiryCause::TimeToLive,
-                span_ms: lifetime_ms(settings.time_to_live_ms),
+                span_ms: lifetime_ms(self.time_to_live_ms()),
                 expired_to: state.expired_to,
             },
             AgeLimit {
@@ -208,8 +221,7 @@ fn remove(update: &mut QueueUpdate<'_>, left: &mut u32, limit: AgeLimit) -> Resu
         ExpiryCause::Retention => RemovalCause::Retention,
         ExpiryCause::TimeToLive => RemovalCause::TimeToLive,
     };
-    let is_zero_ttl =
-        limit.cause == ExpiryCause::TimeToLive && update.settings.time_to_live_ms == 0;
+    let is_zero_ttl = limit.cause == ExpiryCause::TimeToLive && update.time_to_live_ms() == 0;
     let unattended_to = if is_zero_ttl { update.queue.state.consumers.unattended_to } else { 0 };
     while *left > 0 {
         let mut to = from;

@@ -66,6 +66,9 @@ impl QueueUpdate<'_> {
         state.bytes += size;
         state.unsettled += 1;
         state.grace.held -= 1;
+        if let Some(spared) = state.spared_at(next.offset) {
+            spared.stored.add(size);
+        }
         Ok(())
     }
 

@@ -25,6 +25,7 @@ use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::queue::machine::Machine;
 use crate::queue::search::Detached;
+use crate::queue::spared::Share;
 use crate::queue::{Demand, LengthCounted, LimitScope, QueueSettings, QueueState, Reply};
 use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 
@@ -51,12 +52,18 @@ impl Usage {
 
     fn of_state(state: &QueueState, settings: &QueueSettings) -> Self {
         let is_ready_scope = settings.limit_scope == LimitScope::Ready;
-        let mut usage = Self { messages: state.unsettled - state.moving(), bytes: state.bytes };
-        if is_ready_scope || settings.length_counted == LengthCounted::Waiting {
-            usage.messages -= state.leased;
-        }
-        if is_ready_scope {
-            usage.bytes = accounting::subtract(usage.bytes, state.leased_bytes);
+        let counts_leased = !is_ready_scope && settings.length_counted == LengthCounted::All;
+        let counted = |all: Share, leased: Share| Self {
+            messages: all.messages - if counts_leased { 0 } else { leased.messages },
+            bytes: accounting::subtract(all.bytes, if is_ready_scope { leased.bytes } else { 0 }),
+        };
+        let mut usage = counted(
+            Share { messages: state.unsettled - state.moving(), bytes: state.bytes },
+            Share { messages: state.leased, bytes: state.leased_bytes },
+        );
+        if let Some(spared) = state.uncounted(settings).map(|it| counted(it.stored, it.leased)) {
+            usage.messages = accounting::subtract(usage.messages, spared.messages);
+            usage.bytes = accounting::subtract(usage.bytes, spared.bytes);
         }
         usage
     }

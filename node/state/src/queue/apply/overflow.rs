@@ -217,6 +217,8 @@ pub(super) struct EvictionFinder {
     rows_from: Offset,
     /// Number of message rows that the search for messages to drop may still read.
     rows_left: u32,
+    /// Whether the last search behind spared messages stopped early.
+    is_behind: bool,
 }
 
 impl EvictionFinder {
@@ -225,6 +227,7 @@ impl EvictionFinder {
             search: MessageSearch::new(update.partition.log_end_offset, false, SKIP_BUDGET),
             rows_from: update.queue.state.live_from(update.partition),
             rows_left: SKIP_BUDGET,
+            is_behind: false,
         }
     }
 
@@ -247,6 +250,9 @@ impl EvictionFinder {
     ) -> Result<Option<Detached>, Error> {
         self.rows_left = SKIP_BUDGET;
         self.search.set_skip_budget(SKIP_BUDGET);
+        if update.queue.state.uncounted(&update.settings).is_some() {
+            return self.after_spared(update);
+        }
         let waiting =
             if update.settings.fifo { self.in_fifo(update)? } else { self.by_priority(update)? };
         if waiting.is_none() && !self.is_incomplete() {
@@ -261,10 +267,28 @@ impl EvictionFinder {
         Ok(waiting)
     }
 
+    /// Takes the oldest unleased message that is not [spared](crate::queue::Spared) out of the
+    /// queue, whatever its priority.
+    fn after_spared(&mut self, update: &mut QueueUpdate<'_>) -> Result<Option<Detached>, Error> {
+        self.is_behind = false;
+        for _ in 0..SKIP_BUDGET {
+            let from = update.queue.state.spared.as_mut().and_then(|it| it.evict_from.as_mut());
+            let Some(from) = from.filter(|from| **from < update.partition.log_end_offset.0) else {
+                return Ok(None);
+            };
+            let offset = Offset(std::mem::replace(from, *from + 1));
+            if let Some(next) = divert::detach_unleased(update, offset)? {
+                return Ok(Some(next));
+            }
+        }
+        self.is_behind = true;
+        Ok(None)
+    }
+
     /// Whether the last search stopped early because it had skipped [`SKIP_BUDGET`] messages. The
     /// next search resumes from there.
     pub(super) fn is_incomplete(&self) -> bool {
-        self.search.is_exhausted()
+        self.is_behind || self.search.is_exhausted()
     }
 
     /// Takes the oldest available message of the lowest priority out of the queue.

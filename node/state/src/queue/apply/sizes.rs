@@ -61,6 +61,9 @@ impl QueueUpdate<'_> {
     pub(super) fn release_bytes(&mut self, next: &Detached) -> Result<(), Error> {
         let size = self.size(next)?;
         self.queue.state.bytes = accounting::subtract(self.queue.state.bytes, size);
+        if let Some(spared) = self.queue.state.spared_at(next.offset) {
+            spared.stored.remove(size);
+        }
         Ok(())
     }
 }

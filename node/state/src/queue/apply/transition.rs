@@ -181,6 +181,9 @@ impl QueueUpdate<'_> {
                 let state = &mut self.queue.state;
                 state.leased -= 1;
                 state.leased_bytes = accounting::subtract(state.leased_bytes, size);
+                if let Some(spared) = state.spared_at(offset) {
+                    spared.leased.remove(size);
+                }
             }
             DeliveryState::Returned { .. } => self.queue.state.returned -= 1,
         }
@@ -291,16 +294,18 @@ impl QueueUpdate<'_> {
                 false
             }
         };
-        counts && self.is_exhausted(&next.message)
+        counts && self.is_exhausted(next)
     }
 
     /// Whether a message has used all the attempts that `attempts_max` allows.
-    pub(super) fn is_exhausted(&self, message: &Message) -> bool {
+    pub(super) fn is_exhausted(&self, Detached { offset, message, .. }: &Detached) -> bool {
         let attempts = match self.settings.attempts_counted {
             AttemptCounter::Acquired => message.acquired,
             AttemptCounter::Failed => message.failed,
         };
-        self.settings.attempts_max > 0 && attempts >= self.settings.attempts_max
+        let spared = self.queue.state.spared.as_ref().filter(|it| offset.0 < it.end);
+        let attempts_max = spared.map_or(self.settings.attempts_max, |it| it.attempts_max);
+        attempts_max > 0 && attempts >= attempts_max
     }
 
     /// Counts a failed delivery of a message. If the queue dead-letters messages, also stores the
