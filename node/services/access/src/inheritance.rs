@@ -143,7 +143,11 @@ fn restricted_feeds(catalog: &Catalog) -> Vec<RestrictedFeed> {
 }
 
 /// Returns `first` and the queues and topics that its dead letters can reach, also indirectly.
-fn reachable(catalog: &Catalog, finder: &mut TargetFinder, first: &str) -> BTreeSet<String> {
+pub(crate) fn reachable(
+    catalog: &Catalog,
+    finder: &mut TargetFinder,
+    first: &str,
+) -> BTreeSet<String> {
     let (mut found, mut pending) = (BTreeSet::new(), vec![first.to_owned()]);
     while let Some(name) = pending.pop() {
         let queue = catalog.topic_named(&name);

@@ -12,6 +12,7 @@
 //! * `claims`: finds the user and the roles in a token's claims
 //! * `grants`: a principal's effective rights; `scope`: cluster-wide rights; `rules`: validation
 //! * `inheritance`: applies a topic's deny rules to its feeds and their queues
+//! * `exposure`: the rights that a change of the catalog adds on existing objects
 //! * `permissions`, `pattern`, `pcre`: RabbitMQ-style permissions and their regular expressions
 //! * `usage`: enforces per-user quotas on connections, requests and bytes
 //! * `audit`: the log of administrative changes and denied requests
@@ -27,6 +28,7 @@ mod claims;
 mod client;
 mod credential;
 mod explain;
+mod exposure;
 mod failures;
 mod files;
 mod grants;
@@ -60,6 +62,7 @@ pub use self::audit::{AUDIT_TARGET, AuditEvent};
 pub use self::authenticator::{AuthenticatedClient, Authenticator, Credentials};
 pub use self::client::{Client, Principal};
 pub use self::explain::{Basis, Decision, UserAccess};
+pub use self::exposure::{Exposure, Opening};
 pub use self::grants::{readable_subjects, readable_topics};
 pub use self::kafka_admin::{ANONYMOUS, SaltedPassword, ScramChange, ScramUser};
 pub use self::options::{IssuerOptions, Options};
