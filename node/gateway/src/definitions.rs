@@ -29,6 +29,9 @@ pub trait DefinitionHandler: Sync {
         request: v1::ApplyDefinitionRequest,
     ) -> BoxFuture<'a, Result<v1::ApplyDefinitionResponse, Error>>;
 
+    /// Returns the owner of a queue or topic, if it has one and the client may see it.
+    fn owner(&self, session: &Session, name: &str, is_queue: bool) -> Option<String>;
+
     /// Makes a mirror match the partitions and configs of its source topic.
     fn sync_mirror<'a>(
         &self,

@@ -284,6 +284,7 @@ async fn describe(admin: &Admin, topic: String, json: bool) -> Result<(), Comman
     let kind = if response.is_queue { ", a queue: see `kontiki queue describe`" } else { "" };
     let kind = if is_mirror { ", a mirror: read-only until `kontiki link promote`" } else { kind };
     line(&format!("{} (id {}){kind}", response.topic, response.topic_id))?;
+    print_owner(&response.owner)?;
     line("")?;
     output::table(&["SETTING", "VALUE"], &setting_rows(&response.settings))?;
     line("")?;
@@ -333,9 +334,14 @@ fn describe_json(response: &latest::DescribeTopicResponse, is_mirror: bool) -> V
         "topic_id": response.topic_id,
         "is_queue": response.is_queue,
         "is_mirror": is_mirror,
+        "owner": (!response.owner.is_empty()).then_some(&response.owner),
         "settings": response.settings,
         "partitions": partitions.collect::<Value>(),
     })
+}
+
+pub(super) fn print_owner(owner: &str) -> Result<(), CommandError> {
+    if owner.is_empty() { Ok(()) } else { line(&format!("Owner: {owner}")) }
 }
 
 pub(super) fn setting_rows(settings: &HashMap<String, String>) -> Vec<Vec<String>> {

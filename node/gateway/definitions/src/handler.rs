@@ -6,7 +6,7 @@ use kontiki_broker::{Error, Session};
 use kontiki_gateway::definitions::DefinitionHandler;
 use kontiki_proto::latest as v1;
 
-use crate::{Change, Definition, Problem, Scope};
+use crate::{Change, Definition, Owned, Problem, Scope};
 
 /// The implementation to pass to the gRPC gateway.
 #[derive(Debug)]
@@ -55,6 +55,10 @@ impl DefinitionHandler for Handler {
             crate::apply(session, &definition, delete, allow_data_loss).await?;
             Ok(v1::ApplyDefinitionResponse::default())
         })
+    }
+
+    fn owner(&self, session: &Session, name: &str, is_queue: bool) -> Option<String> {
+        if is_queue { Owned::Queue(name) } else { Owned::Topic(name) }.owner(session)
     }
 
     fn sync_mirror<'a>(

@@ -15,6 +15,14 @@ calls! {
     }
 }
 
+impl Service {
+    /// Returns the `owner` of a queue's or topic's description.
+    pub(super) fn owner(&self, name: &str, is_queue: bool) -> String {
+        let handler = self.definitions().ok();
+        handler.and_then(|it| it.owner(&self.session, name, is_queue)).unwrap_or_default()
+    }
+}
+
 async fn export_definitions(
     service: &Service,
     request: v1::ExportDefinitionsRequest,

@@ -53,7 +53,8 @@ async fn describe_topic(
     let topic = request.topic;
     fields::non_empty("topic", &topic)?;
     let description = service.session.describe_topic(&topic).await?;
-    Ok(self::description_to_wire(topic, description))
+    let owner = service.owner(&topic, description.is_queue);
+    Ok(v1::DescribeTopicResponse { owner, ..self::description_to_wire(topic, description) })
 }
 
 async fn list_topics(
@@ -138,6 +139,7 @@ fn description_to_wire(topic: String, description: TopicDescription) -> v1::Desc
         settings: description.settings.into_iter().collect(),
         is_queue: description.is_queue,
         partitions: description.partitions.into_iter().map(partition).collect(),
+        owner: String::new(),
     }
 }
 

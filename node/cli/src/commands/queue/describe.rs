@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::processing;
 use crate::commands::CommandError;
 use crate::commands::output::{self, line};
-use crate::commands::topic::setting_rows;
+use crate::commands::topic::{print_owner, setting_rows};
 
 pub(super) async fn run(
     client: &Client,
@@ -30,6 +30,7 @@ pub(super) async fn run(
         let mut document = json!({
             "queue": response.queue,
             "queue_id": response.queue_id,
+            "owner": (!response.owner.is_empty()).then_some(&response.owner),
             "settings": response.settings,
             "settings_version": response.settings_version,
             "created_ms": response.created_ms,
@@ -46,6 +47,7 @@ pub(super) async fn run(
         return output::json(&document);
     }
     line(&format!("{} (id {})", response.queue, response.queue_id))?;
+    print_owner(&response.owner)?;
     // Scripts read this output, so only a terminal gets the counts first and fewer settings.
     let is_terminal = io::stdout().is_terminal();
     if !is_terminal {

@@ -57,6 +57,7 @@ pub(super) async fn describe_queue(
         counted_bytes,
     } = service.session.describe_queue(&queue).await?;
     Ok(v1::DescribeQueueResponse {
+        owner: service.owner(&queue, true),
         queue,
         queue_id,
         settings: settings.into_iter().collect(),
