@@ -19,6 +19,7 @@
 //! | `listing` | lists the backups in a target and selects the newest |
 //! | `create`, `verify`, `restore`, `prune` | the operations on backups |
 //! | [`standby`], `changes` | apply each backup's changed ranges to a second cluster |
+//! | [`users`] | names the restored users whose origin is unknown |
 //! | `assemble` | writes a backup from rows that were read without a cluster |
 //!
 //! ```text
@@ -62,6 +63,7 @@ mod restore_mark;
 mod retry;
 pub mod standby;
 mod target;
+pub mod users;
 mod variables;
 mod verify;
 mod writer;

@@ -248,6 +248,7 @@ impl Standby {
         } else {
             Box::pin(self.fail_over(options, notice)).await?
         };
+        kontiki_archive::users::in_doubt(&self.standby).await.iter().for_each(|line| notice(line));
         for line in
             kontiki_archive::grace::conclude(&self.standby, None, options.allow_expiry).await?
         {

@@ -94,6 +94,10 @@ calls! {
     /// Starts the moves that spread partitions evenly over the shards, or only returns the plan.
     cluster_client IfNoEffect rebalance_partitions(RebalancePartitionsRequest)
         -> RebalancePartitionsResponse;
+    /// Like [`Admin::list_users`], and reports each user's origin.
+    access_client Always list_users(ListUsersRequest) -> ListUsersResponse;
+    /// Declares a user local or external.
+    access_client Always set_user_origin(SetUserOriginRequest) -> SetUserOriginResponse;
     /// Like [`Admin::add_rule`], with all permissions and resource types.
     access_client Always add_rule(AddRuleRequest) -> AddRuleResponse;
     /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.

@@ -175,7 +175,9 @@ impl Broker {
         })?;
         let auth = Authenticator::new(&node, start.access).map_err(StartError::Access)?;
         let for_health = auth.clone();
-        cluster.report_key_failures(Box::new(move || for_health.key_failures()));
+        cluster.report_issuers(Box::new(move || {
+            (for_health.key_failures(), for_health.keyless_issuers())
+        }));
         let topics = Arc::new(Topics::new(&node));
         let log = Log::new(&node, &topics);
         let queues = Queues::new(&node, &topics, &events, kontiki_access::readable_subjects);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kontiki_archive::{CreatedBackup, Target};
 use kontiki_proto::v1::{BackupRow, BackupShard, BeginBackupResponse};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::catalog::backup::remove_secrets;
+use kontiki_state::catalog::backup::export_row;
 use kontiki_storage::engine::Row;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key;
@@ -58,8 +58,9 @@ fn backup_row(
     let (row_key, mut value) = row?;
     let payload = directories.payload(state, &row_key, &value)?;
     let key = Bytes::copy_from_slice(key::strip_space(&row_key));
-    if state.space.shard == ShardId::CATALOG {
-        remove_secrets(&key, &mut value)?;
+    if let Some(catalog) = state.machine.catalog() {
+        let cluster = catalog.cluster().expect("the repair creates a missing cluster row");
+        export_row(cluster, &key, &mut value, false)?;
     }
     Ok(BackupRow { key, value, payload })
 }

@@ -23,6 +23,7 @@ pub mod host;
 pub mod kafka;
 mod moves;
 mod node;
+mod origin;
 mod parameter;
 mod placement;
 pub mod plan;
@@ -58,6 +59,7 @@ pub use self::moves::{MoveCommand, MoveOutcome, PARTITION_MOVES_MAX, PartitionMo
 pub use self::node::{
     DiskId, ENTRIES_MAX, KAFKA_LISTENER, KURRENT_LISTENER, Node, NodeSpec, TEXT_BYTES_MAX,
 };
+pub use self::origin::Origin;
 pub use self::parameter::{Component, Parameter, ParameterKey, Parameters};
 pub use self::placement::Placement;
 pub use self::replica_order::{ReplicaOrder, ReplicaOrders};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use kontiki_access::{
-    Decision, Kind, NewUser, QuotaChange, Right, Role, Rule, RuleRow, User, UserAccess, UserChange,
-    format_rule,
+    Decision, Kind, NewUser, Origin, QuotaChange, Right, Role, Rule, RuleRow, User, UserAccess,
+    UserChange, format_rule,
 };
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, boxed};
@@ -70,6 +70,19 @@ impl Session {
         let call =
             self.caller.start_with(Verb::AlterUser, &name, || format!("quota={change:?}"))?;
         let result = self.caller.auth.alter_user_limits(name, change).await;
+        call.finish(result)
+    }
+
+    /// Declares whether a token with a user's name gets that user's roles and permissions.
+    ///
+    /// # Errors
+    /// The user does not exist or must stay local, the feature level is too low, or the catalog is
+    /// unavailable.
+    #[boxed]
+    pub async fn set_user_origin(&self, name: String, origin: Origin) -> Result<(), Error> {
+        let detail = || format!("origin={}", origin.name());
+        let call = self.caller.start_with(Verb::AlterUser, &name, detail)?;
+        let result = self.caller.auth.set_user_origin(name, origin).await;
         call.finish(result)
     }
 

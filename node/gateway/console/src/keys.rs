@@ -1,5 +1,7 @@
 //! Fetches the signing keys of token issuers, for all protocols. The authenticator decides when.
 
+use std::path::PathBuf;
+
 use futures_util::future::{BoxFuture, join_all};
 use kontiki_broker::access::{self, Authenticator};
 
@@ -25,14 +27,15 @@ impl KeyFetcher {
         Ok(Self(providers))
     }
 
-    /// Returns the task that keeps the keys current. It runs until it is dropped.
+    /// Returns the task that keeps the keys current, and caches them in `dir`. It runs until it is
+    /// dropped.
     #[must_use]
-    pub fn run(self, authenticator: Authenticator) -> BoxFuture<'static, ()> {
+    pub fn run(self, authenticator: Authenticator, dir: PathBuf) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut tasks: Vec<BoxFuture<'_, ()>> = Vec::new();
             for (name, provider) in &self.0 {
                 let fetch = move || async move { provider.keys().await.map_err(|it| it.detail) };
-                tasks.push(Box::pin(authenticator.follow_keys(name, fetch)));
+                tasks.push(Box::pin(authenticator.follow_keys(name, &dir, fetch)));
             }
             join_all(tasks).await;
         })

@@ -3,10 +3,11 @@
 use kontiki_broker::Error;
 use kontiki_broker::access::{
     Kind, NewUser, Quota, QuotaChange, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject,
-    User, UserChange,
+    User, UserChange, rule_warning,
 };
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::access_server::Access;
+use kontiki_state::catalog::Origin;
 use kontiki_state::catalog::access::ROLES;
 
 use super::Service;
@@ -18,6 +19,7 @@ calls! {
         timed self::create_user(CreateUserRequest) -> CreateUserResponse;
         timed self::alter_user(AlterUserRequest) -> AlterUserResponse;
         timed self::alter_user_limits(AlterUserLimitsRequest) -> AlterUserLimitsResponse;
+        timed self::set_user_origin(SetUserOriginRequest) -> SetUserOriginResponse;
         timed self::delete_user(DeleteUserRequest) -> DeleteUserResponse;
         timed self::list_users(ListUsersRequest) -> ListUsersResponse;
         timed self::create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
@@ -67,6 +69,19 @@ async fn alter_user_limits(
     let change = QuotaChange { connections, requests_per_s, bytes_per_s };
     service.session.alter_user_limits(name, change).await?;
     Ok(v1::AlterUserLimitsResponse::default())
+}
+
+async fn set_user_origin(
+    service: &Service,
+    request: v1::SetUserOriginRequest,
+) -> Result<v1::SetUserOriginResponse, Error> {
+    let origin = match request.origin() {
+        v1::UserOrigin::Local => Origin::Local,
+        v1::UserOrigin::External => Origin::External,
+        _ => return Err(Error::invalid("origin", request.origin, "local or external")),
+    };
+    service.session.set_user_origin(request.name, origin).await?;
+    Ok(v1::SetUserOriginResponse::default())
 }
 
 async fn delete_user(
@@ -135,8 +150,9 @@ async fn add_rule(
     request: v1::AddRuleRequest,
 ) -> Result<v1::AddRuleResponse, Error> {
     let rule = requested_rule(request)?;
+    let warning = rule_warning(&rule).unwrap_or_default();
     let (rule_id, existed) = service.session.add_rule(rule).await?;
-    Ok(v1::AddRuleResponse { rule_id, existed })
+    Ok(v1::AddRuleResponse { rule_id, existed, warning })
 }
 
 async fn delete_rule(
@@ -166,6 +182,11 @@ fn user_to_wire(user: &User) -> v1::UserDescription {
         id: key.id.clone(),
         created_ms: key.created_ms,
     };
+    let origin = user.origin.map_or(v1::UserOrigin::Unspecified, |origin| match origin {
+        Origin::Local => v1::UserOrigin::Local,
+        Origin::External => v1::UserOrigin::External,
+        Origin::Unknown => v1::UserOrigin::Unknown,
+    });
     v1::UserDescription {
         name: user.name.clone(),
         roles: user.roles.clone(),
@@ -178,6 +199,7 @@ fn user_to_wire(user: &User) -> v1::UserDescription {
             bytes_per_s: quota.bytes_per_s,
         }),
         created_ms: user.created_ms,
+        origin: origin.into(),
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn export(call: &RequestContext, only: Option<&str>) -> Result<Value>
         items.for_each(|item| drop(item.remove("vhost")));
     } else {
         lists.extend([
-            ("users", users::list(call)?),
+            ("users", users::definitions(call)?),
             ("vhosts", hosts.iter().map(hosts::definition).collect()),
             ("permissions", parameters::list(call, Component::Permission, None)?),
             ("topic_permissions", Vec::new()),

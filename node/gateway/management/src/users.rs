@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_broker::access::{NewUser, User, UserChange, can_have_password, parse_imported};
-use kontiki_broker::{Component, Kind};
+use kontiki_broker::access::{
+    NewUser, Origin, User, UserChange, can_have_password, parse_imported,
+};
+use kontiki_broker::{Component, FeatureLevel, Kind};
 use serde_json::{Value, json};
 
 use crate::call::{RequestContext, Tag};
@@ -20,6 +22,18 @@ pub(crate) fn whoami(call: &RequestContext) -> Value {
 
 pub(crate) fn list(call: &RequestContext) -> Result<Vec<Value>> {
     Ok(all(call)?.iter().map(|user| to_json(user)).collect())
+}
+
+/// Lists the users for an export. It has no passwords, so it states which users are local.
+pub(crate) fn definitions(call: &RequestContext) -> Result<Vec<Value>> {
+    let definition = |user: &Arc<User>| {
+        let mut json = to_json(user);
+        if user.is_local() {
+            json["local"] = true.into();
+        }
+        json
+    };
+    Ok(all(call)?.iter().map(definition).collect())
 }
 
 pub(crate) fn without_permissions(call: &RequestContext) -> Result<Vec<Value>> {
@@ -82,17 +96,27 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
             return Err(error.into());
         }
     }
+    let is_marked = fields::flag(body, "local", false)?
+        && password.is_empty()
+        && session.has_feature_level(FeatureLevel::LOCAL_USERS);
+    // A user gets its roles only once it is local. Until then, a token would get them too.
+    let defers_roles = is_marked || !hash.is_empty();
+    let mut change = UserChange { name: name.clone(), ..UserChange::default() };
     if existing.is_some() {
-        let password = Some(password).filter(|password| !password.is_empty());
-        let roles = Some(roles).filter(|_| !body["tags"].is_null());
-        session
-            .alter_user(UserChange { name: name.clone(), password, roles, ..UserChange::default() })
-            .await?;
+        change.password = Some(password).filter(|password| !password.is_empty());
+        change.roles = Some(roles).filter(|_| !body["tags"].is_null());
     } else {
+        change.roles = (defers_roles && !roles.is_empty()).then(|| roles.clone());
+        let roles = if defers_roles { Vec::new() } else { roles };
         session.create_user(NewUser { name: name.clone(), password, roles, quota: None }).await?;
     }
     if !hash.is_empty() {
         session.import_password(name, hash).await?;
+    } else if is_marked {
+        session.set_user_origin(name, Origin::Local).await?;
+    }
+    if existing.is_some() || change.roles.is_some() {
+        session.alter_user(change).await?;
     }
     Ok(ApiResponse::put(existing.is_some()))
 }

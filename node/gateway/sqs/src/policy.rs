@@ -13,6 +13,7 @@ use std::hash::Hash;
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 
 use kontiki_broker::FeatureLevel;
+use kontiki_broker::access::may_have_role;
 use kontiki_broker::exchanges::{Exchange, sns};
 use kontiki_broker::queues::{QueueInfo, QueueSettings};
 
@@ -162,6 +163,9 @@ impl Statement {
             // A delivery has no user: SNS is not part of the account.
             Principal::OwnAccount => self.effect == Effect::Deny && !request.user.is_empty(),
             Principal::User(name) => name == request.user,
+            Principal::Role(name) if self.effect == Effect::Deny => {
+                may_have_role(request.roles, name)
+            }
             Principal::Role(name) => request.roles.contains(name),
             Principal::Sns => request.topic.is_some(),
             Principal::OtherService => false,

@@ -126,7 +126,8 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
         amqp,
         &stopped,
     ));
-    background.spawn(preflight::key_fetcher(&config)?.run(broker.authenticator().clone()));
+    let keys = preflight::key_fetcher(&config)?;
+    background.spawn(keys.run(broker.authenticator().clone(), config.node.data_dir.clone()));
     background.spawn(broker.watch_limits(usage));
     background.spawn(broker.record_history(config.console.history_bytes_max));
     tasks.spawn(run_membership(broker.clone()));

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::access::{Password, Quota, QuotaChange, Role, Rule, RuleRow, User};
-use kontiki_state::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Reply};
+use kontiki_state::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Origin, Reply};
 
 use crate::authenticator::random;
 use crate::options::BYTES_PER_S_MIN;
@@ -112,6 +112,18 @@ impl Authenticator {
         self.propose_change(Command::AlterUser(alter)).await
     }
 
+    /// Declares whether a token with a user's name gets that user's roles and permissions.
+    ///
+    /// # Errors
+    /// The user does not exist or must stay local, the feature level is too low, or the catalog is
+    /// unavailable.
+    #[boxed]
+    pub async fn set_user_origin(&self, name: String, origin: Origin) -> Result<(), Error> {
+        self.node().require_level(FeatureLevel::LOCAL_USERS, "declaring a user's origin")?;
+        let alter = AlterUser { name, origin: Some(origin), ..AlterUser::default() };
+        self.propose_change(Command::AlterUser(alter)).await
+    }
+
     /// Sets a user's password from a RabbitMQ password hash.
     ///
     /// # Errors
@@ -202,6 +214,7 @@ impl Authenticator {
         self.node().check_level(|level| rules::check_level(&rule, level))?;
         let exists = || self.node().catalog.read(|catalog| rules::matches_existing(&rule, catalog));
         rules::check_effect(&rule, exists)?;
+        rules::log_warning(&rule);
         let deadline = self.node().default_deadline();
         let reply = self.node().call_catalog(Command::AddRule { rule }, deadline).await?;
         let Reply::RuleAdded { number, existed } = reply else {
@@ -220,13 +233,15 @@ impl Authenticator {
         self.propose_change(Command::DeleteRule { number }).await
     }
 
-    /// Returns up to `limit` users whose names sort after `after`, and whether more follow.
+    /// Returns up to `limit` users whose names sort after `after`, and whether more follow. Each
+    /// has an origin.
     #[must_use]
     pub fn users(&self, after: &str, limit: usize) -> (Vec<Arc<User>>, bool) {
-        let access = self.access();
-        let mut rest = access.users_after(after);
-        let page = rest.by_ref().take(limit).cloned().collect();
-        (page, rest.next().is_some())
+        self.node().catalog.read(|catalog| {
+            let mut rest = catalog.access().users_after(after);
+            let page = rest.by_ref().take(limit).map(|user| catalog.with_origin(user)).collect();
+            (page, rest.next().is_some())
+        })
     }
 
     /// Returns the custom roles, sorted by name.

@@ -1,5 +1,7 @@
 //! Finds the user name and the roles in the claims of a verified token.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 
 use crate::options::IssuerOptions;
@@ -7,21 +9,33 @@ use crate::options::IssuerOptions;
 /// A role that stands for unknown roles. The deny rules of all roles apply to it. It is a name, so
 /// that it lasts wherever a user's roles are stored, as with a feed or a redrive.
 pub(crate) const UNKNOWN_ROLES: &str = "(unknown roles)";
-/// Such a role for a token with the name of a user that has a password. It withholds that user's
-/// permissions in virtual hosts.
+/// Such a role for a token with the name of a local user. It withholds that user's permissions in
+/// virtual hosts.
 pub(crate) const OTHER_USER: &str = "(other user)";
+/// The prefix of a role whose deny rules apply, but which grants nothing.
+pub(crate) const DENY_ONLY: &str = "(deny only) ";
+
+/// The roles in a token's claims.
+#[derive(Debug, Default)]
+pub(crate) struct ClaimedRoles<'a> {
+    pub(crate) names: BTreeSet<&'a str>,
+    /// The strings that were split into some of `names`. Each may be meant as one name.
+    pub(crate) split: BTreeSet<&'a str>,
+}
 
 /// The configured paths of the claims that identify a token's user.
 #[derive(Debug)]
 pub(crate) struct ClaimPaths {
     name: String,
     roles: Vec<String>,
+    splits_roles: bool,
 }
 
 impl ClaimPaths {
     pub(crate) fn new(options: &IssuerOptions) -> Self {
         let name = options.name_claim.as_deref().unwrap_or("sub").to_owned();
-        Self { name, roles: options.roles_claims.clone() }
+        let splits_roles = options.split_roles.unwrap_or(true);
+        Self { name, roles: options.roles_claims.clone(), splits_roles }
     }
 
     /// Returns the user name.
@@ -60,20 +74,20 @@ impl ClaimPaths {
         })
     }
 
-    /// Returns the roles, sorted. Each claim is a JSON array or a space-separated string.
-    pub(crate) fn roles(&self, claims: &Map<String, Value>) -> Vec<String> {
-        let mut roles = Vec::new();
+    /// Returns the roles. Each claim is a JSON array or a string.
+    pub(crate) fn roles<'a>(&self, claims: &'a Map<String, Value>) -> ClaimedRoles<'a> {
+        let mut roles = ClaimedRoles::default();
         for claim in self.roles.iter().filter_map(|path| find(claims, path)) {
             match claim {
-                Value::Array(values) => {
-                    roles.extend(values.iter().filter_map(Value::as_str).map(str::to_owned));
+                Value::Array(values) => roles.names.extend(values.iter().filter_map(Value::as_str)),
+                Value::String(text) if self.splits_roles && text.contains(char::is_whitespace) => {
+                    roles.names.extend(text.split_whitespace());
+                    roles.split.insert(text);
                 }
-                Value::String(words) => roles.extend(words.split_whitespace().map(str::to_owned)),
+                Value::String(name) => roles.names.extend([name.as_str()]),
                 Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => {}
             }
         }
-        roles.sort_unstable();
-        roles.dedup();
         roles
     }
 }
@@ -117,11 +131,13 @@ mod tests {
     }
 
     fn paths(name: &str, roles: &[&str]) -> ClaimPaths {
-        ClaimPaths { name: name.to_owned(), roles: roles.iter().map(|it| (*it).into()).collect() }
+        let roles = roles.iter().map(|it| (*it).into()).collect();
+        ClaimPaths { name: name.to_owned(), roles, splits_roles: true }
     }
 
     fn roles(first: &str, additional: &[&str]) -> Vec<String> {
-        paths("sub", &[&[first], additional].concat()).roles(claims().as_object().unwrap())
+        let (paths, claims) = (paths("sub", &[&[first], additional].concat()), claims());
+        paths.roles(claims.as_object().unwrap()).names.into_iter().map(str::to_owned).collect()
     }
 
     #[test]

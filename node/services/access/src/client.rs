@@ -9,6 +9,7 @@ use kontiki_state::catalog::access::{Kind, ResourceNames, Right, Rights, Rule, R
 
 use crate::Usage;
 use crate::authenticator::{Authenticator, Login};
+use crate::claims::OTHER_USER;
 use crate::credential::Credential;
 use crate::grants::Grants;
 
@@ -48,6 +49,8 @@ pub(crate) struct Identity {
     pub(crate) token_roles: Vec<String>,
     /// All of the user's roles, whether listed in its token or assigned in the catalog.
     pub(crate) roles: Vec<String>,
+    /// Whether the client has a token with the name of a local user.
+    pub(crate) is_namesake: bool,
     pub(crate) grants: Grants,
     pub(crate) usage: Option<Arc<Usage>>,
 }
@@ -80,6 +83,7 @@ impl Client {
             created_ms: None,
             token_roles: Vec::new(),
             roles: Vec::new(),
+            is_namesake: false,
             grants: Grants::everything(),
             usage: None,
         };
@@ -98,11 +102,13 @@ impl Client {
         &self.identity.roles
     }
 
-    /// Returns those of the client's effective roles that its token grants.
+    /// Returns those of the client's effective roles that its token grants, and a marker if the
+    /// token has the name of a local user.
     #[must_use]
     pub fn token_roles(&self) -> Vec<String> {
-        let Identity { roles, token_roles, .. } = &*self.identity;
-        roles.iter().filter(|role| token_roles.contains(role)).cloned().collect()
+        let Identity { roles, token_roles, is_namesake, .. } = &*self.identity;
+        let granted = roles.iter().filter(|role| *role != OTHER_USER && token_roles.contains(role));
+        granted.cloned().chain(is_namesake.then(|| OTHER_USER.to_owned())).collect()
     }
 
     /// Returns the time at which the user was created; `None` if the catalog does not define it.

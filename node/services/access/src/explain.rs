@@ -60,7 +60,7 @@ impl Authenticator {
     pub fn user_access(&self, name: &str) -> UserAccess {
         let (access, is_file_administrator) =
             (self.access(), self.secrets().is_administrator(name));
-        let user = access.user(name).cloned();
+        let user = access.user(name).map(|it| self.node().catalog.read(|all| all.with_origin(it)));
         let mut roles = user.as_ref().map(|user| user.roles.clone()).unwrap_or_default();
         roles.extend(is_file_administrator.then(|| ADMINISTRATOR.to_owned()));
         roles.sort_unstable();

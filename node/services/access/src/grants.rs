@@ -8,9 +8,9 @@ use kontiki_state::catalog::access::{
     RuleSubject, WRITER,
 };
 use kontiki_state::catalog::kafka::Acl;
-use kontiki_state::catalog::{SharePartition, host};
+use kontiki_state::catalog::{FeedOwner, SharePartition, host};
 
-use crate::claims::{OTHER_USER, UNKNOWN_ROLES};
+use crate::claims::{DENY_ONLY, OTHER_USER, UNKNOWN_ROLES};
 use crate::{Permission, Scope, acls};
 
 /// The kinds of resources that belong to a virtual host.
@@ -54,13 +54,33 @@ pub fn readable_subjects(access: &Access, user: &str, roles: &[String]) -> NameF
     NameFilter::matching(move |subject| grants.allow(Right::Read, Kind::Subject, subject))
 }
 
+/// Whether the owner of a feed may read a topic.
+#[must_use]
+pub fn feed_may_read(access: &Access, owner: &FeedOwner, topic: &str) -> bool {
+    let user = access.user(&owner.user);
+    let may_read = |more: &[String]| {
+        let roles = [&owner.roles[..], more].concat();
+        Grants::of(access, &owner.user, &roles).allow(Right::Read, Kind::Topic, topic)
+    };
+    // The owner of a token gains nothing from a local user of its name. Only a token has roles here.
+    let may_be_token = owner.created_ms.is_none() || !owner.roles.is_empty();
+    let is_other = may_be_token && user.is_some_and(|user| user.is_local());
+    may_read(user.map_or(&[], |user| &user.roles)) && (!is_other || may_read(&[OTHER_USER.into()]))
+}
+
+/// Whether the denials for `role` apply to a client with these roles.
+#[must_use]
+pub fn may_have_role(roles: &[String], role: &str) -> bool {
+    let matches = |own: &String| own == role || own.strip_prefix(DENY_ONLY) == Some(role);
+    roles.iter().any(|own| matches(own) || own == UNKNOWN_ROLES)
+}
+
 /// Whether a rule applies to a user with these roles.
 pub(crate) fn applies_to(rule: &Rule, name: &str, roles: &[String]) -> bool {
     match &rule.subject {
         RuleSubject::User(user) => user == name,
-        RuleSubject::Role(role) => {
-            roles.iter().any(|own| own == role || (!rule.allow && own == UNKNOWN_ROLES))
-        }
+        RuleSubject::Role(role) if rule.allow => roles.contains(role),
+        RuleSubject::Role(role) => may_have_role(roles, role),
         RuleSubject::AllUsers => true,
     }
 }

@@ -15,6 +15,7 @@ use kontiki_state::catalog::access::{
 };
 use kontiki_state::catalog::{Catalog, CatalogVersion};
 
+use crate::claims::OTHER_USER;
 use crate::grants::Grants;
 
 /// A feed from topics that a rule denies somebody to read.
@@ -128,10 +129,12 @@ fn restricted_feeds(catalog: &Catalog) -> Vec<RestrictedFeed> {
         } else {
             std::iter::once(row.pattern.as_str()).filter(is_restricted).map(Arc::from).collect()
         };
+        // A local user does not own the feed of a token with its name.
+        let owner = feed.owner.as_ref().filter(|it| !it.roles.iter().any(|it| it == OTHER_USER));
         (!topics.is_empty()).then(|| RestrictedFeed {
             name: row.name.clone(),
             has_wildcards,
-            owner: feed.owner.as_ref().map(|owner| owner.user.clone()),
+            owner: owner.map(|owner| owner.user.clone()),
             topics,
             queue: feed.queue.clone(),
             queues: BTreeSet::new(),

@@ -1,6 +1,8 @@
 //! The trusted issuers of tokens, and their current signing keys. The keys come from a file or from
 //! the issuer, never from both, so that removing a key from the file revokes it.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
@@ -29,6 +31,8 @@ pub(crate) struct Issuer {
     has_file: bool,
     state: watch::Sender<KeyState>,
     is_fetch_wanted: Notify,
+    /// The roles that a split string has granted; `None` if a setting decides about splitting.
+    split_roles: Option<Mutex<BTreeSet<String>>>,
 }
 
 #[derive(Default)]
@@ -47,6 +51,7 @@ impl Issuers {
             has_file: options.jwks_file.is_some(),
             state: watch::Sender::default(),
             is_fetch_wanted: Notify::new(),
+            split_roles: options.split_roles.is_none().then(Mutex::default),
         });
         Self(all.collect())
     }
@@ -93,6 +98,27 @@ impl Issuer {
         self.state.borrow().keys.iter().any(|jwk| jwk.algorithm == *key)
     }
 
+    pub(crate) fn lacks_keys(&self) -> bool {
+        !self.has_file && self.state.borrow().keys.is_empty()
+    }
+
+    /// Warns that a word of a claim has granted `role`, once for each role.
+    pub(crate) fn warn_of_split(&self, user: &str, role: &str) {
+        let Some(known) = &self.split_roles else { return };
+        if known.lock().unwrap_or_else(PoisonError::into_inner).insert(role.to_owned()) {
+            let setting = match self.verifier.name.as_str() {
+                "" => "access.token_split_roles".to_owned(),
+                name => format!("access.issuers.{name}.split_roles"),
+            };
+            tracing::warn!(
+                ?user,
+                ?role,
+                "a token got a role from one word of a string claim: set {setting} to false if \
+                 such a string is one name, or to true if it is a list"
+            );
+        }
+    }
+
     pub(crate) fn failure(&self) -> Option<String> {
         self.state.borrow().failure.clone()
     }
@@ -115,14 +141,18 @@ impl Issuer {
         is_known(&state) || (state.fetches > before && state.failure.is_none())
     }
 
-    /// Records the outcome of a fetch. A failure keeps the known keys. Returns the ids of the keys
-    /// if they have changed.
-    pub(crate) fn record_fetch(&self, fetched: Result<Vec<Jwk>, String>) -> Option<String> {
+    /// Records the outcome of a fetch. A failure keeps the known keys, unless there are `cached`
+    /// ones. Returns the ids of the keys if they have changed.
+    pub(crate) fn record_fetch(
+        &self,
+        fetched: Result<Vec<Jwk>, String>,
+        cached: Option<Vec<Jwk>>,
+    ) -> Option<String> {
         let mut changed = None;
         self.state.send_modify(|state| {
             state.fetches += 1;
             state.failure = fetched.as_ref().err().cloned();
-            let Ok(mut keys) = fetched else { return };
+            let Some(mut keys) = fetched.ok().or(cached) else { return };
             // Some providers list their keys in a varying order.
             keys.sort_by(|one, other| one.common.key_id.cmp(&other.common.key_id));
             if keys != state.keys {
@@ -163,18 +193,18 @@ mod tests {
             started.elapsed()
         };
         let keys = br#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "a", "x": "AA"}]}"#;
-        assert_eq!(issuer.record_fetch(parse_keys(keys)).as_deref(), Some("a"));
+        assert_eq!(issuer.record_fetch(parse_keys(keys), None).as_deref(), Some("a"));
         assert_eq!(wait().await, FETCH_PAUSE + REFRESH_AFTER);
         assert!(!issuer.await_key(TOKEN).await, "no fetch has ended in time");
-        assert_eq!(issuer.record_fetch(parse_keys(keys)), None);
+        assert_eq!(issuer.record_fetch(parse_keys(keys), None), None);
         assert!(!issuer.await_key(TOKEN).await, "that fetch ended before the token arrived");
         let fetch = async {
             sleep(FETCH_PAUSE).await;
-            issuer.record_fetch(parse_keys(keys))
+            issuer.record_fetch(parse_keys(keys), None)
         };
         assert_eq!(tokio::join!(issuer.await_key(TOKEN), fetch), (true, None));
         assert_eq!(wait().await, FETCH_PAUSE);
-        assert_eq!(issuer.record_fetch(Err("down".into())), None);
+        assert_eq!(issuer.record_fetch(Err("down".into()), None), None);
         assert!(issuer.has_key(&parse_keys(keys).unwrap()[0].algorithm));
         assert_eq!(wait().await, FETCH_PAUSE + RETRY_AFTER);
     }

@@ -83,6 +83,7 @@ impl Authenticator {
         // or if a later command fails.
         let mut valid: Vec<usize> = (0..acls.len()).filter(|at| results[*at].is_ok()).collect();
         valid.sort_by_key(|at| acls[*at].allow);
+        valid.iter().for_each(|at| crate::rules::log_warning(&acls[*at].rule(Rights::default())));
         let mut outcome = Ok(());
         for chunk in valid.chunks(COMMAND_ACLS_MAX) {
             if outcome.is_ok() {

@@ -8,7 +8,7 @@
 //! * `credential`: identifies the password, key or token of a login, to detect its revocation
 //! * `scram`: SCRAM logins, which do not transmit the password
 //! * `password`, `tokens`: verify passwords and JWTs; `files`: the administrator and JWKS files
-//! * `issuers`: the trusted issuers of tokens, and their current signing keys
+//! * `issuers`: the trusted issuers of tokens, and their signing keys; `key_cache`: stores those
 //! * `claims`: finds the user and the roles in a token's claims
 //! * `grants`: a principal's effective rights; `scope`: cluster-wide rights; `rules`: validation
 //! * `inheritance`: applies a topic's deny rules to its feeds and their queues
@@ -35,6 +35,7 @@ mod grants;
 mod inheritance;
 mod issuers;
 mod kafka_admin;
+mod key_cache;
 mod options;
 mod password;
 mod pattern;
@@ -47,6 +48,7 @@ mod scram;
 mod tokens;
 mod usage;
 
+pub use kontiki_state::catalog::Origin;
 pub use kontiki_state::catalog::access::{
     ADMINISTRATOR, AclOperation, Kind, Quota, QuotaChange, ROLES, ResourceNames, Right, Rights,
     Role, Rule, RuleRow, RuleSubject, ScramHash, USERS_MAX, User, can_have_password,
@@ -63,14 +65,14 @@ pub use self::authenticator::{AuthenticatedClient, Authenticator, Credentials};
 pub use self::client::{Client, Principal};
 pub use self::explain::{Basis, Decision, UserAccess};
 pub use self::exposure::{Exposure, Opening};
-pub use self::grants::{readable_subjects, readable_topics};
+pub use self::grants::{feed_may_read, may_have_role, readable_subjects, readable_topics};
 pub use self::kafka_admin::{ANONYMOUS, SaltedPassword, ScramChange, ScramUser};
 pub use self::options::{IssuerOptions, Options};
 pub use self::password::{is_rabbitmq_hash_of, parse_imported, rabbitmq_hash};
 pub use self::pattern::Pattern;
 pub use self::permissions::Permission;
 pub use self::rate_limit::RateLimit;
-pub use self::rules::{check_rule, format_rule};
+pub use self::rules::{check_rule, format_rule, rule_warning};
 pub use self::scope::Scope;
 pub use self::scram::Scram;
 pub use self::usage::{ConnectionPermit, Usage};

@@ -45,6 +45,9 @@ pub struct Options {
     /// Further claims that list roles, such as `groups`. The user has the roles of all of them and
     /// of `token_roles_claim`. Default: none.
     pub token_additional_roles_claims: Vec<String>,
+    /// Whether a roles claim that is a string lists roles separated by spaces. Set it to false if
+    /// the string is one name, as a group is. Default: split it, and warn if a word grants a role.
+    pub token_split_roles: Option<bool>,
     /// Further issuers of tokens, by the name that prefixes their users and roles.
     pub issuers: BTreeMap<String, IssuerOptions>,
     /// File for the audit log, one JSON object per line. Default: audit events go to the node's
@@ -77,6 +80,7 @@ impl Default for Options {
             token_name_claim: "sub".to_owned(),
             token_roles_claim: "roles".to_owned(),
             token_additional_roles_claims: Vec::new(),
+            token_split_roles: None,
             issuers: BTreeMap::new(),
             audit_file: None,
             password_iterations: 15_000,
@@ -100,6 +104,8 @@ pub struct IssuerOptions {
     pub name_claim: Option<String>,
     /// The claims that list the user's roles. Default: none.
     pub roles_claims: Vec<String>,
+    /// Like `access.token_split_roles`, for this issuer.
+    pub split_roles: Option<bool>,
     /// File with the issuer's public keys (JWKS). Reloaded when it changes. Default: fetch them.
     pub jwks_file: Option<PathBuf>,
     /// The https URL of the issuer's public keys. Default: the one in its OpenID configuration.
@@ -138,6 +144,7 @@ impl Options {
             audience: self.token_audience.clone(),
             name_claim: Some(self.token_name_claim.clone()),
             roles_claims,
+            split_roles: self.token_split_roles,
             jwks_file: self.jwks_file.clone(),
             proxy: self.token_proxy.clone(),
             ..IssuerOptions::default()

@@ -20,6 +20,25 @@ pub fn check_rule(rule: &Rule, catalog: &Catalog) -> Result<(), Error> {
     check_effect(rule, || matches_existing(rule, catalog))
 }
 
+/// Returns a warning if a valid rule probably does not mean what its author intends.
+#[must_use]
+pub fn rule_warning(rule: &Rule) -> Option<String> {
+    let RuleSubject::User(name) = &rule.subject else { return None };
+    name.eq_ignore_ascii_case("everybody").then(|| {
+        format!(
+            "the rule applies only to a user named {name:?}: for all users, write `everybody` in \
+             lowercase and without `user:`, or `User:*` in a Kafka ACL"
+        )
+    })
+}
+
+/// Logs the warning about a new rule, because some protocols and clients cannot show it.
+pub(crate) fn log_warning(rule: &Rule) {
+    if let Some(warning) = rule_warning(rule) {
+        tracing::warn!("{warning}");
+    }
+}
+
 /// Formats a rule in command-line syntax, such as `deny role:crew read,write topic orders.*`.
 #[must_use]
 pub fn format_rule(rule: &Rule) -> String {

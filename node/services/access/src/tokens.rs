@@ -10,7 +10,7 @@ use ring::signature::{self as sign, UnparsedPublicKey};
 use serde_json::{Map, Value};
 
 use crate::IssuerOptions;
-use crate::claims::{ClaimPaths, UNKNOWN_ROLES};
+use crate::claims::{ClaimPaths, DENY_ONLY, UNKNOWN_ROLES};
 
 /// Allowed clock skew, in seconds, when checking a token's `nbf` claim.
 const LEEWAY_S: u64 = 60;
@@ -20,6 +20,8 @@ const LEEWAY_S: u64 = 60;
 pub(crate) struct VerifiedToken {
     pub(crate) name: String,
     pub(crate) roles: Vec<String>,
+    /// Those of `roles` that are words of a longer string.
+    pub(crate) words: Vec<String>,
     /// Expiry, in Unix seconds.
     pub(crate) expires_s: u64,
     /// The public key that verified the token.
@@ -134,11 +136,15 @@ impl TokenVerifier {
                 return Err("not valid yet (claim nbf)".to_owned());
             }
         }
-        let mut roles: Vec<_> =
-            self.paths.roles(&claims).iter().map(|role| self.with_prefix(role)).collect();
+        let claimed = self.paths.roles(&claims);
+        let mut roles: Vec<_> = claimed.names.iter().map(|role| self.with_prefix(role)).collect();
+        let strings = claimed.split.iter();
+        roles.extend(strings.clone().map(|it| format!("{DENY_ONLY}{}", self.with_prefix(it))));
+        let words = strings.flat_map(|it| it.split_whitespace()).map(|it| self.with_prefix(it));
+        let words = words.collect();
         roles.extend(self.paths.omits_roles(&claims).then(|| UNKNOWN_ROLES.to_owned()));
         let (name, key) = (self.with_prefix(name), jwk.algorithm.clone());
-        Ok(VerifiedToken { name, roles, expires_s, key })
+        Ok(VerifiedToken { name, roles, words, expires_s, key })
     }
 
     fn with_prefix(&self, name: &str) -> String {

@@ -193,7 +193,7 @@ impl ClusterDescription {
     }
 
     /// Whether every shard is known to have a leader and to be fully replicated, only routine moves
-    /// are running, and no record batch is lost.
+    /// are running, no record batch is lost, and all nodes accept the tokens of the same issuers.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         let mut kinds = self.problems.iter().map(|problem| problem.kind);
@@ -205,7 +205,10 @@ impl ClusterDescription {
             && !kinds.any(|kind| {
                 matches!(
                     kind,
-                    ProblemKind::StaleCatalog | ProblemKind::NoResponse | ProblemKind::BatchLost
+                    ProblemKind::StaleCatalog
+                        | ProblemKind::NoResponse
+                        | ProblemKind::BatchLost
+                        | ProblemKind::IssuerKeysMissing
                 )
             })
     }

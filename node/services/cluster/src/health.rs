@@ -7,6 +7,7 @@
 //! * `survey`: polls the status of other nodes, and tracks unreachable ones
 //! * `leaders`: determines each shard's leader from the status reports
 //! * `problems`: problem descriptions and advice for operators
+//! * `access`: the problems of token issuers and restored users
 //! * `halted`: the problems of replicas that have halted after a panic
 //! * `damage`: the problems of damaged record batches
 //! * `grace`: a running grace period, and one that low disk space has ended
@@ -18,6 +19,7 @@
 //! * `problem_log`: tracks how long problems last, and logs them
 //! * `metrics`: Prometheus metrics
 
+mod access;
 mod damage;
 mod grace;
 mod halted;
@@ -53,11 +55,15 @@ use crate::Cluster;
 use crate::describe::{ClusterDescription, describe};
 use crate::member_state::{MemberState, REMOVED};
 
+/// The reasons why this node's last fetches of signing keys failed, and the token issuers of which
+/// it has no key.
+type IssuerReport = (Vec<String>, Vec<String>);
+
 /// The status reports of all nodes, and the result of the latest health check.
 pub(crate) struct Health {
     pub(crate) survey: Survey,
     shortages: Mutex<Shortages>,
-    key_failures: OnceLock<Box<dyn Fn() -> Vec<String> + Send + Sync>>,
+    issuers: OnceLock<Box<dyn Fn() -> IssuerReport + Send + Sync>>,
     checks: Mutex<CheckState>,
     latest: Mutex<CheckResult>,
 }
@@ -82,7 +88,7 @@ impl Health {
         Self {
             survey: Survey::default(),
             shortages: Mutex::default(),
-            key_failures: OnceLock::new(),
+            issuers: OnceLock::new(),
             checks: Mutex::new(CheckState {
                 readiness: Readiness::new(now),
                 problem_log: ProblemLog::default(),
@@ -100,6 +106,10 @@ impl Health {
         latest.has_caught_up = false;
     }
 
+    fn issuers(&self) -> IssuerReport {
+        self.issuers.get().map(|report| report()).unwrap_or_default()
+    }
+
     fn shortages(&self) -> MutexGuard<'_, Shortages> {
         self.shortages.lock().expect("nothing panics under this lock")
     }
@@ -110,10 +120,10 @@ impl Health {
 }
 
 impl Cluster {
-    /// Sets the function that describes the token issuers whose keys this node cannot fetch. Only
-    /// the first call has an effect.
-    pub fn report_key_failures(&self, failures: Box<dyn Fn() -> Vec<String> + Send + Sync>) {
-        self.0.health.key_failures.get_or_init(|| failures);
+    /// Sets the function that returns this node's failures to fetch signing keys, and the token
+    /// issuers of which it has no key. Only the first call has an effect.
+    pub fn report_issuers(&self, report: Box<dyn Fn() -> IssuerReport + Send + Sync>) {
+        self.0.health.issuers.get_or_init(|| report);
     }
 
     /// Returns the cluster's state as of the last health check, about a second ago. It is cached,
@@ -211,7 +221,7 @@ impl Cluster {
         late.retain(|node| self.0.raft.reachable(*node));
         let is_current = self.0.shards.catalog.is_current();
         let health = &self.0.health;
-        let key_failures = health.key_failures.get().map(|list| list()).unwrap_or_default();
+        let issuers = health.issuers();
         let mut checks = health.checks.lock().expect("nothing panics under this lock");
         let CheckState { readiness, problem_log } = &mut *checks;
         let (description, ready) = self.with_catalog(|catalog| {
@@ -232,7 +242,7 @@ impl Cluster {
             seen.problems.extend(placement::blocked_moves(&seen));
             seen.problems.extend(problems::not_encrypted(catalog.untrue_encryption_claims()));
             seen.problems.extend(problems::unencrypted_nodes(&seen.nodes));
-            seen.problems.extend(problems::failing_issuers(self.0.node, &key_failures));
+            seen.problems.extend(access::problems(catalog, &view, &issuers));
             seen.problems.extend(halted::problems(&seen.shards, &starting, &halted));
             seen.damaged_batches = damage::batches(catalog, &view.reports);
             seen.problems.extend(damage::summaries(&seen.damaged_batches));

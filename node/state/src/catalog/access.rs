@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use minicbor::{Decode, Encode};
 
-use super::FeatureLevel;
 use super::client_quota::{ClientQuota, QuotaEntity};
 use super::parameter::Parameter;
+use super::{FeatureLevel, Origin};
 
 /// Maximum number of users in a cluster. Every node keeps all of them in memory.
 pub const USERS_MAX: usize = 10_000;
@@ -436,6 +436,9 @@ pub struct User {
     /// Creation time, in milliseconds since the Unix epoch.
     #[n(6)]
     pub created_ms: i64,
+    /// Stored from [`FeatureLevel::LOCAL_USERS`], and in backups. See [`is_local`](Self::is_local).
+    #[n(7)]
+    pub origin: Option<Origin>,
 }
 
 /// A stored role.

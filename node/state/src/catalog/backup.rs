@@ -5,9 +5,9 @@ use kontiki_storage::Error;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::{self, Space};
 
-use super::Catalog;
 use super::access::User;
 use super::rows::VERSION;
+use super::{Catalog, Cluster};
 use crate::codec;
 
 /// Whether a catalog row can grant permissions or change quotas. `stripped` is the row's key
@@ -26,32 +26,46 @@ pub fn is_access_row(stripped: &[u8]) -> bool {
     ranges.iter().any(|range| range.contains(&full_key))
 }
 
-/// Removes the password and access keys from a catalog row, if it is a user row.
+/// Prepares a catalog row of `cluster` for a backup. A user gets its origin, and loses its password
+/// and access keys unless `keeps_secrets` is set.
 ///
 /// # Errors
 /// The user row is corrupt.
-pub fn remove_secrets(stripped: &[u8], value: &mut Bytes) -> Result<(), Error> {
-    let space = Space::first(ShardId::CATALOG);
-    if key::access::users(space).contains(&key::with_space(space, stripped)) {
-        let user: User = codec::decode(VERSION, value)
-            .map_err(|error| Error::corrupt_row(space.shard, "user", error.to_string()))?;
-        *value = codec::encode(VERSION, &without_secrets(user));
+pub fn export_row(
+    cluster: &Cluster,
+    stripped: &[u8],
+    value: &mut Bytes,
+    keeps_secrets: bool,
+) -> Result<(), Error> {
+    if let Some(user) = user_of(stripped, value)? {
+        let user = user.with_origin(cluster);
+        *value = codec::encode(VERSION, &if keeps_secrets { user } else { without_secrets(user) });
     }
     Ok(())
+}
+
+fn user_of(stripped: &[u8], value: &[u8]) -> Result<Option<User>, Error> {
+    let space = Space::first(ShardId::CATALOG);
+    let is_user = key::access::users(space).contains(&key::with_space(space, stripped));
+    let user = is_user.then(|| codec::decode(VERSION, value)).transpose();
+    user.map_err(|error| Error::corrupt_row(space.shard, "user", error.to_string()))
 }
 
 /// Whether a catalog row is that of a user with a password or an access key.
 #[must_use]
 pub fn has_secrets(stripped: &[u8], value: &Bytes) -> bool {
-    let mut removed = value.clone();
-    remove_secrets(stripped, &mut removed).is_ok() && removed != value
+    user_of(stripped, value).is_ok_and(|user| user.as_ref().is_some_and(has_secret))
 }
 
 impl Catalog {
     /// Whether any user has a password or an access key.
     pub fn has_secrets(&self) -> bool {
-        self.access().users.values().any(|user| user.password.is_some() || !user.keys.is_empty())
+        self.access().users.values().any(|user| has_secret(user))
     }
+}
+
+pub(super) fn has_secret(user: &User) -> bool {
+    user.password.is_some() || !user.keys.is_empty()
 }
 
 pub(super) fn without_secrets(user: User) -> User {

@@ -393,6 +393,9 @@ pub struct AlterUser {
     /// `FeatureLevel::QUOTA_CHANGES`.
     #[n(7)]
     pub quota_change: Option<QuotaChange>,
+    /// Requires `FeatureLevel::LOCAL_USERS`.
+    #[n(8)]
+    pub origin: Option<super::Origin>,
 }
 
 impl fmt::Debug for AlterUser {

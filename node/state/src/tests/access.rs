@@ -267,6 +267,7 @@ fn encoding_is_frozen() {
         add_key: Some(("K1".to_owned(), "s".to_owned())),
         remove_key: None,
         quota_change: None,
+        origin: None,
     };
     let all_users =
         Rule { kind: None, names: ResourceNames::Exact("x".into()), ..rule(RuleSubject::AllUsers) };

@@ -136,6 +136,9 @@ async fn add(admin: &Admin, args: RuleArgs, deny: bool, json: bool) -> Result<()
     let text = rule_words(&rule).join(" ");
     let request = v1::AddRuleRequest { rule: Some(rule), ..Default::default() };
     let added = admin.latest().add_rule(request).await?;
+    if !added.warning.is_empty() {
+        output::notice(&format!("warning: {}", added.warning));
+    }
     let (number, verb) = (added.rule_id, if added.existed { "Kept existing" } else { "Created" });
     print_result(json, &format!("{verb} rule {number}: {text}"), || json!({ "rule": number }))
 }

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::{Args, Subcommand};
-use kontiki_client::{Admin, v1};
+use kontiki_archive::users::all as all_users;
+use kontiki_client::{Admin, latest, v1};
 use rustix::rand::{GetRandomFlags, getrandom};
 use serde_json::{Value, json};
 
@@ -25,7 +26,7 @@ pub enum UserCommand {
         #[command(flatten)]
         password: PasswordArgs,
     },
-    /// Change a user's roles or quotas, or disable or enable the user
+    /// Change a user's roles, origin or quotas, or disable or enable the user
     Alter(AlterArgs),
     /// List users
     List,
@@ -108,6 +109,13 @@ pub struct AlterArgs {
     /// Enable a disabled user
     #[arg(long)]
     enable: bool,
+    /// Withhold the user's roles and virtual host permissions from tokens with its name. Setting a
+    /// password does the same
+    #[arg(long, conflicts_with = "external")]
+    local: bool,
+    /// Give them to tokens with its name. The user must not have a password
+    #[arg(long)]
+    external: bool,
     #[command(flatten)]
     quota: QuotaArgs,
 }
@@ -251,7 +259,10 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
 }
 
 async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), CommandError> {
-    let AlterArgs { name, roles, no_roles, disable, enable, quota } = args;
+    let AlterArgs { name, roles, no_roles, disable, enable, local, external, quota } = args;
+    let mut origin = latest::SetUserOriginRequest::default();
+    origin.name.clone_from(&name);
+    origin.set_origin(if local { latest::UserOrigin::Local } else { latest::UserOrigin::External });
     let has_roles = no_roles || !roles.is_empty();
     let request = v1::AlterUserRequest {
         name: name.clone(),
@@ -263,21 +274,15 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
     // Set quotas first: a user who disables their own account or drops their own role could not set
     // them afterward.
     quota.apply(admin, &name).await?;
-    admin.alter_user(request).await?;
-    print_result(json, &format!("Updated user {name}"), || json!({ "user": name }))
-}
-
-async fn all_users(admin: &Admin) -> Result<Vec<v1::UserDescription>, CommandError> {
-    let mut users: Vec<v1::UserDescription> = Vec::new();
-    let mut after = String::new();
-    loop {
-        let page = admin.list_users(v1::ListUsersRequest { after, limit: 0 }).await?;
-        users.extend(page.users);
-        match users.last() {
-            Some(last) if page.more => after = last.name.clone(),
-            Some(_) | None => return Ok(users),
-        }
+    // In this order, a token gets no role that it has neither before nor after the command.
+    if local {
+        admin.latest().set_user_origin(origin.clone()).await?;
     }
+    admin.alter_user(request).await?;
+    if external {
+        admin.latest().set_user_origin(origin).await?;
+    }
+    print_result(json, &format!("Updated user {name}"), || json!({ "user": name }))
 }
 
 async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
@@ -286,22 +291,30 @@ async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
         let users: Vec<Value> = users.iter().map(user_json).collect();
         return output::json(&json!({ "users": users }));
     }
-    let row = |user: &v1::UserDescription| {
+    let row = |user: &latest::UserDescription| {
         let authentication = match (user.disabled, user.has_password) {
             (true, _) => "locked out",
             (false, true) => "password",
             (false, false) => "-",
         };
         let keys = user.access_keys.iter().map(|key| key.id.as_str()).collect::<Vec<_>>();
-        vec![user.name.clone(), user.roles.join(","), authentication.to_owned(), keys.join(",")]
+        let (proof, origin) = (authentication.to_owned(), origin(user).unwrap_or("-").to_owned());
+        vec![user.name.clone(), user.roles.join(","), proof, keys.join(","), origin]
     };
     output::table(
-        &["NAME", "ROLES", "PROOF", "ACCESS KEYS"],
+        &["NAME", "ROLES", "PROOF", "ACCESS KEYS", "ORIGIN"],
         &users.iter().map(row).collect::<Vec<_>>(),
     )
 }
 
-fn user_json(user: &v1::UserDescription) -> Value {
+/// Returns `None` if the node runs an older release.
+fn origin(user: &latest::UserDescription) -> Option<&'static str> {
+    use latest::UserOrigin::{External, Local, Unknown};
+    let names = [(Local, "local"), (External, "external"), (Unknown, "unknown")];
+    names.into_iter().find(|(origin, _)| *origin == user.origin()).map(|(_, name)| name)
+}
+
+fn user_json(user: &latest::UserDescription) -> Value {
     let quota = user.quota.as_ref().map(|quota| {
         json!({
             "connections": quota.connections,
@@ -313,6 +326,7 @@ fn user_json(user: &v1::UserDescription) -> Value {
         "user": user.name,
         "roles": user.roles,
         "has_password": user.has_password,
+        "origin": origin(user),
         "access_keys": user.access_keys.iter().map(|key| key.id.as_str()).collect::<Vec<_>>(),
         "disabled": user.disabled,
         "quota": quota,

@@ -27,6 +27,7 @@ pub(super) async fn run(args: RestoreArgs, globals: &Globals) -> Result<(), Comm
     let restore = Box::pin(kontiki_archive::while_restoring(&admin, &target, &name, restore));
     let (name, manifest) = progress::show("restoring", target.progress(), restore).await?;
     print_summary(globals.is_json(), "Restored", &name, &manifest, "; the cluster is ready")?;
+    kontiki_archive::users::in_doubt(&admin).await.iter().for_each(|line| output::notice(line));
     for line in kontiki_archive::grace::conclude(&admin, None, allow_expiry).await? {
         output::notice(&line);
     }

@@ -75,9 +75,14 @@ impl Issuer {
 }
 
 async fn start(access: AccessOptions) -> TestNode {
+    start_in(access, tempfile::tempdir().expect("a directory").into()).await
+}
+
+async fn start_in(access: AccessOptions, dir: Arc<tempfile::TempDir>) -> TestNode {
     let fetcher = KeyFetcher::new(&Options::default(), &access).expect("the settings are valid");
     let node = node(access).await;
-    tokio::spawn(fetcher.run(node.broker.authenticator().clone()));
+    let run = fetcher.run(node.broker.authenticator().clone(), dir.path().to_owned());
+    tokio::spawn(async move { (run.await, dir) });
     node
 }
 

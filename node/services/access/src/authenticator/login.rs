@@ -9,7 +9,7 @@ use kontiki_shards::Error;
 use kontiki_state::catalog::access::{ADMINISTRATOR, Kind, Quota, Right};
 
 use super::{Authenticator, CACHE_ENTRIES_MAX, not_authenticated};
-use crate::claims::{OTHER_USER, UNKNOWN_ROLES};
+use crate::claims::{DENY_ONLY, OTHER_USER, UNKNOWN_ROLES};
 use crate::client::{Client, Identity, Principal};
 use crate::credential::Credential;
 use crate::grants::{Grants, applies_to};
@@ -169,6 +169,7 @@ impl Authenticator {
             created_ms: None,
             token_roles: Vec::new(),
             roles: vec![ADMINISTRATOR.to_owned()],
+            is_namesake: false,
         })
     }
 
@@ -197,9 +198,10 @@ impl Authenticator {
         }
         let (is_token, token_roles) = (token_roles.is_some(), token_roles.unwrap_or_default());
         let mut roles = user.map(|user| user.roles.clone()).unwrap_or_default();
-        // A provider's account of the same name may belong to somebody else than the owner of a
-        // password. It gets none of that user's roles, but must not escape their deny rules.
-        if is_token && user.is_some_and(|user| user.password.is_some()) {
+        // A provider's account of the same name may belong to somebody else than a local user.
+        // It gets none of that user's roles, but must not escape their deny rules.
+        let is_namesake = is_token && user.is_some_and(|user| user.is_local());
+        if is_namesake {
             let is_denied = access.rules().any(|row| {
                 let rule = &row.rule;
                 !rule.allow && applies_to(rule, name, &roles) && !applies_to(rule, name, &[])
@@ -207,7 +209,9 @@ impl Authenticator {
             roles = Vec::from_iter(is_denied.then(|| UNKNOWN_ROLES.to_owned()));
             roles.extend(access.permissions(name).next().map(|_| OTHER_USER.to_owned()));
         }
-        let has_effect = |role: &&String| access.has_role(role) || *role == UNKNOWN_ROLES;
+        let has_effect = |role: &&String| {
+            access.has_role(role.strip_prefix(DENY_ONLY).unwrap_or(role)) || *role == UNKNOWN_ROLES
+        };
         roles.extend(token_roles.iter().filter(has_effect).cloned());
         if !is_token && self.secrets().is_administrator(name) {
             roles.push(ADMINISTRATOR.to_owned());
@@ -217,13 +221,16 @@ impl Authenticator {
         // The usage is shared by name, so all of its logins must apply the same quota.
         let quota = user.and_then(|user| user.quota).unwrap_or(self.default_quota());
         let name: Arc<str> = name.into();
+        // The owner of a feed inherits no denials from it, and a namesake is not that owner.
+        let owner = if is_namesake { "" } else { &*name };
         let identity = Arc::new(Identity {
-            grants: self.inheritance().apply(&name, Grants::of(&access, &name, &roles)),
+            grants: self.inheritance().apply(owner, Grants::of(&access, &name, &roles)),
             usage: self.usage(Account::User(Arc::clone(&name)), quota),
             principal: Principal::User(name),
             created_ms: user.map(|user| user.created_ms),
             token_roles: token_roles.to_vec(),
             roles,
+            is_namesake,
         });
         let mut all = self.0.identities.write().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= CACHE_ENTRIES_MAX {

@@ -1,13 +1,17 @@
 //! Authenticates bearer tokens, and follows the signing keys of their issuers.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use kontiki_shards::{Code, Error, Kind};
+use tokio::task::spawn_blocking;
 
 use super::{Authenticator, Login, not_authenticated};
 use crate::audit::AuditEvent;
+use crate::claims::DENY_ONLY;
 use crate::client::Principal;
 use crate::credential::Credential;
+use crate::key_cache::KeyCache;
 use crate::tokens::parse_keys;
 
 /// Precedes the reason for which a token is refused. The reason never quotes the token.
@@ -29,32 +33,50 @@ impl Authenticator {
             return Err(Error::new(Kind::Unavailable, Code::NOT_READY, detail));
         }
         let now_s = u64::try_from(self.0.node.wall_ms() / 1_000).unwrap_or_default();
-        let bearer = issuer.check(token, now_s).map_err(|why| invalid(&why))?;
-        let issuer = issuer.verifier.name.clone();
-        if let Some((prefix, _)) = bearer.name.split_once(':')
-            && prefix != issuer
-            && self.0.options.issuers.contains_key(prefix)
-        {
+        let mut bearer = issuer.check(token, now_s).map_err(|why| invalid(&why))?;
+        let foreign_prefix = |name: &str| {
+            let (prefix, _) = self.0.options.issuers.get_key_value(name.split_once(':')?.0)?;
+            (*prefix != issuer.verifier.name).then_some(prefix)
+        };
+        if let Some(prefix) = foreign_prefix(&bearer.name) {
             return Err(invalid(&format!("the user name belongs to access.issuers.{prefix}")));
         }
+        for role in bearer.roles.iter_mut().filter(|role| foreign_prefix(role).is_some()) {
+            role.insert_str(0, DENY_ONLY);
+        }
+        let access = self.access();
+        for role in
+            bearer.words.iter().filter(|it| access.has_role(it) && bearer.roles.contains(it))
+        {
+            issuer.warn_of_split(&bearer.name, role);
+        }
+        let issuer = issuer.verifier.name.clone();
         let credential = Credential::Token { expires_s: bearer.expires_s, issuer, key: bearer.key };
         self.log_in(&bearer.name, &bearer.roles, Arc::new(credential))
     }
 
     /// Keeps the keys of the issuer `name` current, until it is dropped. `fetch` returns the
-    /// issuer's JWKS, and must have a timeout.
-    pub async fn follow_keys<F>(&self, name: &str, fetch: impl Fn() -> F)
+    /// issuer's JWKS, and must have a timeout. The keys are cached in `dir`.
+    pub async fn follow_keys<F>(&self, name: &str, dir: &Path, fetch: impl Fn() -> F)
     where
         F: Future<Output = Result<Vec<u8>, String>>,
     {
         let Some(issuer) = self.0.issuers.named(name) else { return };
         let url = issuer.verifier.issuer.as_deref().unwrap_or_default();
+        let cache = KeyCache::new(dir, name, &self.0.options.all_issuers()[name]);
         loop {
             let fetched = fetch().await.and_then(|document| {
                 parse_keys(&document).map_err(|why| format!("its JWKS is invalid ({why:.200})"))
             });
             let fetched = fetched.map_err(|why| format!("{url}: {why}"));
-            if let Some(ids) = issuer.record_fetch(fetched) {
+            let (cache, now_ms, mut cached) = (cache.clone(), self.0.node.wall_ms(), None);
+            if let Ok(keys) = fetched.clone() {
+                // Logins wait for this fetch, so it must not wait for the disk.
+                spawn_blocking(move || cache.store(keys, now_ms));
+            } else if issuer.lacks_keys() {
+                cached = spawn_blocking(move || cache.load(now_ms)).await.unwrap_or_default();
+            }
+            if let Some(ids) = issuer.record_fetch(fetched, cached) {
                 self.invalidate_caches();
                 self.audit(&AuditEvent {
                     who: &Principal::Anonymous,
@@ -70,6 +92,13 @@ impl Authenticator {
             self.0.failing_issuers.set(self.key_failures().len() as i64);
             issuer.next_fetch().await;
         }
+    }
+
+    /// Returns the issuers whose tokens this node cannot verify, because it has none of their keys.
+    #[must_use]
+    pub fn keyless_issuers(&self) -> Vec<String> {
+        let keyless = self.0.issuers.all().iter().filter(|it| self.is_enabled() && it.lacks_keys());
+        keyless.filter_map(|issuer| issuer.verifier.issuer.clone()).collect()
     }
 
     /// Describes each issuer whose keys the last attempt failed to fetch.

@@ -70,7 +70,13 @@ fn a_valid_token_yields_its_user_and_roles() {
     let key = keys[0].algorithm.clone();
     assert_eq!(
         bearer,
-        VerifiedToken { name: "ann".to_owned(), roles, expires_s: 4_102_444_800, key }
+        VerifiedToken {
+            name: "ann".to_owned(),
+            roles,
+            words: vec![],
+            expires_s: 4_102_444_800,
+            key
+        }
     );
 }
 

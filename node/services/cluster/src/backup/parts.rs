@@ -7,7 +7,7 @@ use kontiki_raft::{ShardCopy, checksum};
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::{Error, Node, check_corruption};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::catalog::backup::remove_secrets;
+use kontiki_state::catalog::backup::export_row;
 use kontiki_storage::engine::KeyRange;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::payload::PayloadLocation;
@@ -115,15 +115,20 @@ impl PartSender {
     async fn send_rows(&self, range: KeyRange) -> Result<Option<()>, Error> {
         let is_catalog = self.shard == ShardId::CATALOG;
         let has_digest = !is_catalog && self.node.supports(FeatureLevel::INCREMENTAL_BACKUPS);
-        let removes_secrets = is_catalog && !self.secrets;
+        let cluster =
+            || self.node.catalog.read(|it| it.cluster().cloned()).ok_or_else(Error::not_ready);
+        let (cluster, secrets) =
+            (is_catalog.then(cluster).transpose()?.map(Arc::new), self.secrets);
         let (mut reader, mut repaired) = (self.copy.rows(range), None);
         loop {
             let copy = has_digest.then(|| self.copy.clone());
+            let cluster = cluster.clone();
             let read = read_blocking(move || {
                 let part = reader.next_part().and_then(|mut rows| {
-                    if removes_secrets {
-                        rows.iter_mut()
-                            .try_for_each(|row| remove_secrets(&row.key, &mut row.value))?;
+                    if let Some(cluster) = &cluster {
+                        for row in &mut rows {
+                            export_row(cluster, &row.key, &mut row.value, secrets)?;
+                        }
                     }
                     let digest = copy.map(|copy| copy.digest(&rows)).unwrap_or_default();
                     Ok(BackupPart { crc: checksum(&rows), digest, rows, ..BackupPart::default() })

@@ -11,7 +11,8 @@ use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::catalog::access::Password;
+use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel};
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{
@@ -130,11 +131,13 @@ impl Backups {
             let grace_until_ms = self.node.grace_until_ms();
             era = Some(NewEra { era: Era::at(self.node.time_ms()), ends, grace_until_ms });
         }
+        let unmarked = self.node.catalog.read(Catalog::unmarked_local_users);
         self.propose_restore(
             ShardId::CATALOG,
             RestoreCommand::Finish { backup, parts: catalog_parts, era },
         )
         .await?;
+        self.mark_as_local(unmarked).await?;
         // Read back the era, a number that keeps ids created after this restore unique. An earlier,
         // interrupted call may have stored a different one in the catalog.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
@@ -156,6 +159,20 @@ impl Backups {
         };
         try_join_all(others().map(finish)).await?;
         self.node.sync_catalog_all().await;
+        Ok(())
+    }
+
+    /// Keeps tokens from getting the roles of restored users while no origin can be stored.
+    async fn mark_as_local(&self, users: Vec<String>) -> Result<(), Error> {
+        if !self.node.supports(FeatureLevel::SQS_AMQP) {
+            // No users are restored.
+            return Ok(());
+        }
+        for name in users {
+            let password = Some(Password::placeholder());
+            let alter = Command::AlterUser(AlterUser { name, password, ..AlterUser::default() });
+            self.node.call_catalog(alter, self.node.default_deadline()).await?;
+        }
         Ok(())
     }
 

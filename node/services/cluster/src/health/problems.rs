@@ -81,8 +81,12 @@ pub enum ProblemKind {
     /// A node's data is not encrypted, although its settings, another node, or the attributes of
     /// SQS queues or SNS topics suggest that it should be.
     NotEncrypted,
+    /// Some nodes refuse the tokens of an issuer, because they have none of its signing keys.
+    IssuerKeysMissing,
     /// The reporting node cannot fetch the signing keys of a token issuer.
     IssuerFailing,
+    /// A backup did not tell whether some restored users are local.
+    UsersInDoubt,
     /// A node is slow, because it is short of a resource.
     Overloaded(Resource),
     /// The cluster is a standby.
@@ -130,7 +134,9 @@ impl ProblemKind {
             Self::TooFewReplicas => "too_few_replicas",
             Self::MoveBlocked => "move_blocked",
             Self::NotEncrypted => "not_encrypted",
+            Self::IssuerKeysMissing => "issuer_keys_missing",
             Self::IssuerFailing => "issuer_failing",
+            Self::UsersInDoubt => "users_in_doubt",
             Self::Overloaded(Resource::Cpu) => "short_of_cpu",
             Self::Overloaded(Resource::Network) => "short_of_network",
             Self::Overloaded(Resource::DiskSyncs) => "short_of_disk_syncs",
@@ -171,7 +177,9 @@ impl ProblemKind {
             | Self::SlowLink
             | Self::TooFewReplicas
             | Self::MoveBlocked
+            | Self::IssuerKeysMissing
             | Self::IssuerFailing
+            | Self::UsersInDoubt
             | Self::NotEncrypted => Severity::Warning,
             Self::Overloaded(_)
             | Self::Standby
@@ -291,14 +299,6 @@ pub(super) fn unencrypted_nodes(nodes: &[NodeDescription]) -> Option<Problem> {
 }
 
 /// Returns the warning about the token issuers whose keys `node` cannot fetch, if there are any.
-pub(super) fn failing_issuers(node: NodeId, failures: &[String]) -> Option<Problem> {
-    failures.first()?;
-    let text = format!("node {node} cannot fetch the signing keys of {}", failures.join("; "));
-    let advice = "check the issuer, and the node's route to it. Known keys remain valid until the \
-                  node restarts, and passwords are not affected";
-    Some(Problem { nodes: vec![node], ..problem(ProblemKind::IssuerFailing, text, advice) })
-}
-
 pub(super) fn fenced(standby: &str) -> Problem {
     let text = format!("a planned switch to cluster {standby} has stopped this cluster's writes");
     let advice = "finish it with `kontiki link promote --planned` and move the clients, or cancel \

@@ -231,6 +231,7 @@ impl Cluster {
             unreachable_nodes: unreachable.map(|node| node.0).collect(),
             waiting_moves,
             shortages,
+            keyless_issuers: self.0.health.issuers().1,
         }
     }
 

@@ -118,13 +118,7 @@ impl Source {
             );
             return Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, detail));
         }
-        let mut roles = owner.roles.clone();
-        roles.extend(stored.into_iter().flat_map(|it| it.roles.iter().cloned()));
-        let may_read =
-            |roles: &[String]| kontiki_access::readable_topics(&access, user, roles).allows(topic);
-        // The owner of a token gains nothing from a user of the same name who has a password.
-        let is_other = owner.created_ms.is_none() && stored.is_some_and(|it| it.password.is_some());
-        if !may_read(&roles) || (is_other && !may_read(&owner.roles)) {
+        if !kontiki_access::feed_may_read(&access, owner, topic) {
             let detail = format!(
                 "{user:?}, who created the feed, may not read topic {topic:?}; an administrator \
                  can allow it with `kontiki rule allow`"

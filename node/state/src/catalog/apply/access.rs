@@ -8,7 +8,7 @@ use crate::catalog::access::{
     is_user_pattern, resource_name_bytes_max,
 };
 use crate::catalog::command::{AlterUser, CreateUser};
-use crate::catalog::{Catalog, Component, FeatureLevel, ParameterKey, Reply};
+use crate::catalog::{Catalog, Component, FeatureLevel, Origin, ParameterKey, Reply};
 use crate::rejection::{AccessRejection, Rejection};
 use crate::stamp::Stamp;
 
@@ -36,6 +36,7 @@ pub(super) fn create_user(
         return Err(already_exists("user", &create.name));
     }
     check_count("users", access.users.len(), USERS_MAX)?;
+    let origin = if create.password.is_some() { Origin::Local } else { Origin::External };
     let user = User {
         name: create.name.clone(),
         password: create.password.clone(),
@@ -44,6 +45,7 @@ pub(super) fn create_user(
         disabled: false,
         quota: create.quota,
         created_ms: stamp.time_ms,
+        origin: catalog.storable(origin),
     };
     catalog.put_user(user, batch);
     Ok(Reply::Done)
@@ -61,6 +63,15 @@ pub(super) fn alter_user(
     if let Some(password) = &alter.password {
         check_password_owner(&alter.name)?;
         user.password = Some(password.clone());
+        user.origin = catalog.storable(Origin::Local);
+    }
+    if let Some(origin) = alter.origin {
+        require_level(catalog, FeatureLevel::LOCAL_USERS)?;
+        if origin != Origin::Local && user.password.is_some() {
+            let expected = "a user without a password: one with a password is always local";
+            return Err(Rejection::invalid("user", &alter.name, expected));
+        }
+        user.origin = Some(origin);
     }
     if let Some(requested) = &alter.roles {
         user.roles = validate_roles(access, requested)?;

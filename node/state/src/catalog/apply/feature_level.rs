@@ -2,6 +2,7 @@
 
 use kontiki_storage::batch::WriteBatch;
 
+use crate::catalog::access::User;
 use crate::catalog::{Catalog, Cluster, FeatureLevel, Limits, NodeState, Reply};
 use crate::rejection::Rejection;
 
@@ -17,6 +18,11 @@ pub(super) fn raise(
     }
     for node in catalog.nodes().filter(|node| node.state != NodeState::Removed) {
         node.spec.require_level(level)?;
+    }
+    if current < FeatureLevel::LOCAL_USERS && level >= FeatureLevel::LOCAL_USERS {
+        for user in catalog.access().users.clone().into_values() {
+            catalog.put_user(User::clone(&user).with_origin(&cluster), batch);
+        }
     }
     if level > current {
         let adopts_from = cluster.adopts_from_at(level, catalog.next_topic().0);

@@ -17,7 +17,7 @@ use crate::catalog::client_quota::{
 use crate::catalog::configs::{CONFIGURED_GROUPS_MAX, ConfigChanges, ConfigResource};
 use crate::catalog::kafka::{Acl, KafkaCommand};
 use crate::catalog::replica_order::is_permutation;
-use crate::catalog::{Catalog, FeatureLevel, ReplicaOrder, Reply, Topic};
+use crate::catalog::{Catalog, FeatureLevel, Origin, ReplicaOrder, Reply, Topic};
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
@@ -118,9 +118,10 @@ fn alter_scram(
         disabled: false,
         quota: None,
         created_ms: existing.as_ref().map_or(stamp.time_ms, |user| user.created_ms),
+        origin: catalog.storable(Origin::Local),
     };
     let base = existing.clone().unwrap_or_else(|| blank.clone());
-    let user = User { password: has_keys.then_some(password), ..base };
+    let user = User { password: has_keys.then_some(password), origin: blank.origin, ..base };
     // Kafka has no request that deletes a user, so a user goes with its last credential unless
     // something else is stored about it.
     if was_separate && user == blank && access.permissions(name).next().is_none() {

@@ -1,20 +1,25 @@
 //! Merges the users, roles and rules of a backup into those of the new cluster.
 
+use std::collections::BTreeSet;
+
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::key::{self, Space};
 
-use crate::catalog::Catalog;
-use crate::catalog::access::{Role, RuleRow, User};
-use crate::catalog::backup::without_secrets;
+use crate::catalog::access::{Role, RuleRow, User, can_have_password};
+use crate::catalog::backup::{has_secret, without_secrets};
 use crate::catalog::client_quota::ClientQuota;
 use crate::catalog::restoring::decode;
+use crate::catalog::{Catalog, Cluster, Component, Origin, Parameter};
 use crate::rejection::Rejection;
 use crate::restore::RestoredRow;
 
 /// The users, roles and rules of a backup.
 #[derive(Debug, Default)]
 pub(super) struct AccessRows {
+    /// Each has an origin.
     users: Vec<User>,
+    /// The names that have virtual host permissions.
+    permitted: BTreeSet<String>,
     roles: Vec<Role>,
     rules: Vec<RuleRow>,
     client_quotas: Vec<ClientQuota>,
@@ -29,12 +34,19 @@ impl AccessRows {
     ) -> Result<Self, Rejection> {
         let (users, roles) = (key::access::users(space), key::access::roles(space));
         let (rules, quotas) = (key::access::rules(space), key::access::client_quotas(space));
-        let mut access = Self::default();
+        let (parameters, cluster_key) = (key::parameter::all(space), key::cluster(space));
+        let (mut access, mut cluster) = (Self::default(), None::<Cluster>);
         for row in rows {
             let full_key = key::with_space(space, &row.key);
             if users.contains(&full_key) {
-                let user = decode("user", &row.value)?;
-                access.users.push(if keeps_secrets { user } else { without_secrets(user) });
+                access.users.push(decode("user", &row.value)?);
+            } else if full_key == cluster_key {
+                cluster = Some(decode("cluster", &row.value)?);
+            } else if parameters.contains(&full_key) {
+                let Parameter { key, .. } = decode("parameter", &row.value)?;
+                access
+                    .permitted
+                    .extend((key.component == Component::Permission).then_some(key.name));
             } else if roles.contains(&full_key) {
                 access.roles.push(decode("role", &row.value)?);
             } else if rules.contains(&full_key) {
@@ -42,6 +54,17 @@ impl AccessRows {
             } else if quotas.contains(&full_key) {
                 access.client_quotas.push(decode("client quota", &row.value)?);
             }
+        }
+        // The backup of an older release has no origins, so only its passwords can tell.
+        let cluster = cluster.filter(|_| access.users.iter().any(has_secret));
+        for user in &mut access.users {
+            user.origin = Some(match &cluster {
+                Some(cluster) => user.origin_in(cluster),
+                None => user.derived_origin(true),
+            });
+        }
+        if !keeps_secrets {
+            access.users = access.users.into_iter().map(without_secrets).collect();
         }
         Ok(access)
     }
@@ -74,8 +97,19 @@ impl AccessRows {
             }
         }
         for user in self.users {
-            if catalog.access().user(&user.name).is_none() {
-                catalog.put_user(user, batch);
+            let origin = user.origin.and_then(|origin| catalog.storable(origin));
+            match catalog.access().user(&user.name) {
+                None => catalog.put_user(User { origin, ..user }, batch),
+                // Permissions are restored by name, and a token must not get a local user's.
+                Some(own)
+                    if own.origin == Some(Origin::External)
+                        && user.is_local()
+                        && self.permitted.contains(&user.name) =>
+                {
+                    let own = User { origin: Some(Origin::Unknown), ..User::clone(own) };
+                    catalog.put_user(own, batch);
+                }
+                Some(_) => {}
             }
         }
         for quota in self.client_quotas {
@@ -93,6 +127,22 @@ impl AccessRows {
             }
             catalog.put_rule(row, batch);
         }
+    }
+}
+
+impl Catalog {
+    /// Returns the local users that the pending restore will add with neither a password nor an
+    /// origin, because the feature level is too low.
+    #[must_use]
+    pub fn unmarked_local_users(&self) -> Vec<String> {
+        let pending = self.restoring.as_ref().filter(|_| self.storable(Origin::Local).is_none());
+        let rows = pending.into_iter().flat_map(|it| &it.parts).flatten();
+        let read = AccessRows::read(self.space, rows, self.standby().is_some());
+        let users = read.unwrap_or_default().users.into_iter();
+        let unmarked = users.filter(|it| it.is_local() && it.password.is_none()).map(|it| it.name);
+        unmarked
+            .filter(|name| can_have_password(name) && self.access().user(name).is_none())
+            .collect()
     }
 }
 
