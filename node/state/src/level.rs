@@ -228,6 +228,10 @@ impl FeatureLevel {
     pub const RESTORED_LEASES: Self = Self(11);
     /// The feature level from which the policy of an adopted queue or stream spares its contents.
     pub const SPARED_MESSAGES: Self = Self(11);
+    /// The feature level from which the webhook ids of new messages identify their cluster.
+    pub const QUALIFIED_IDS: Self = Self(11);
+    /// The feature level from which only records that a reader still awaited count as missed.
+    pub const AWAITED_RECORDS: Self = Self(11);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(11);
 }

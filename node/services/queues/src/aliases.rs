@@ -88,7 +88,7 @@ pub(crate) fn append(batch: &mut Option<Box<Aliases>>, own: Option<&Aliases>, fi
 }
 
 impl Queues {
-    fn origin_id(&self) -> Result<String, Error> {
+    pub(crate) fn origin_id(&self) -> Result<String, Error> {
         let id = self.node.catalog.read(|catalog| Some(catalog.cluster()?.origin_id().to_owned()));
         id.ok_or_else(|| Error::internal("a queue exists before its cluster"))
     }

@@ -9,3 +9,4 @@ pub mod message;
 pub mod origin;
 pub mod path;
 pub mod receipt;
+pub mod webhook;

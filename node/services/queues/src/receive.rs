@@ -22,6 +22,7 @@ use crate::lookup::queue_error;
 use crate::messages::keys::BCC;
 use crate::messages::message::{GROUP, PRIORITY, SENT_AT, group_hash};
 use crate::messages::receipt::Ids;
+use crate::messages::webhook::{self, QUALIFIED};
 use crate::recipient::Recipient;
 use crate::state::Queues;
 
@@ -154,6 +155,7 @@ impl Queues {
         let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + margin;
         let recipient = (settings.track_ms > 0).then(|| receive.recipient.describe(&consumer));
         let is_sqs = receive.is_sqs && self.node.supports(FeatureLevel::SQS_RECEIVES);
+        let origin_id = webhook::is_link(&consumer).then(|| self.origin_id()).transpose()?;
         let request = wire::Receive {
             queue: location.partition.0,
             max,
@@ -196,11 +198,9 @@ impl Queues {
         guard.hand_over(|_| true);
         self.metrics.queue.delivered.inc_by(delivered.len() as u64);
         self.traffic.add_out(location.topic, records.iter().map(bytes_of).sum());
-        Ok(delivered
-            .iter()
-            .zip(records)
-            .map(|(delivered, record)| message(&ids, delivered, record))
-            .collect())
+        let (all, suffix) =
+            (delivered.iter().zip(records), origin_id.as_deref().map(webhook::suffix));
+        Ok(all.map(|(it, record)| received_message(&ids, it, record, suffix.as_deref())).collect())
     }
 
     /// Sends a receive to the queue's leader. Also returns the message that was leased last.
@@ -278,6 +278,24 @@ pub(crate) fn records_of(
         .collect()
 }
 
+/// Like [`message`]. With the `suffix` of a push link, adds the header with its qualified id.
+fn received_message(
+    ids: &Ids,
+    delivered: &DeliveredMessage,
+    record: kontiki_records::Record,
+    suffix: Option<&str>,
+) -> Message {
+    let qualified = suffix.and_then(|suffix| {
+        let id = ids.message_id(Offset(delivered.offset));
+        webhook::header(&record, &id, delivered.is_qualified == Some(true), suffix)
+    });
+    let mut message = message(ids, delivered, record);
+    if let Some(header) = qualified {
+        message.headers.insert(0, header);
+    }
+    message
+}
+
 pub(super) fn message(
     ids: &Ids,
     delivered: &DeliveredMessage,
@@ -291,7 +309,7 @@ pub(super) fn message(
     let sent_ms = text(SENT_AT).and_then(|text| text.parse().ok());
     let sent_ms: i64 = sent_ms.unwrap_or(delivered.append_time_ms);
     let skew_ms = sent_ms.saturating_sub(delivered.append_time_ms);
-    let is_shown = |one: &Header| one.name != SENT_AT.as_bytes() && one.name != BCC.as_bytes();
+    let is_shown = |one: &Header| [SENT_AT, BCC, QUALIFIED].iter().all(|it| one.name != *it);
     Message {
         message_id: ids.message_id(offset),
         receipt: ids.receipt(offset, delivered.lease),

@@ -25,11 +25,12 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(crate) use self::records::load_local;
-use self::records::{MessageRecords, load};
+use self::records::{MessageRecords, load, mark_qualified};
 use crate::consumers::change::detached_error;
 use crate::consumers::{ConsumerStats, leader};
 use crate::leased::LeaseGuard;
 use crate::lookup::unexpected_reply;
+use crate::messages::webhook::is_link;
 use crate::peek::DeliveryState as PeekedState;
 use crate::state::Queues;
 use crate::waiter::{Progress, ReceiveWaiter, Turn};
@@ -164,7 +165,7 @@ async fn receive(
         if has_more && loaded.as_ref().is_err_and(|error| error.kind == Kind::Throttled) {
             return Err(detached_error());
         }
-        let MessageRecords { messages, payloads, damage, .. } = loaded?;
+        let MessageRecords { mut messages, payloads, damage, .. } = loaded?;
         if let Some((offsets, error)) = damage.filter(|_| messages.is_empty()) {
             let Some(delay_ms) = postponement_ms(reading, queue, offsets.start, &error) else {
                 return Err(error);
@@ -182,6 +183,9 @@ async fn receive(
         }
         if messages.is_empty() && has_more {
             return Err(detached_error());
+        }
+        if receive.consumer.as_deref().is_some_and(is_link) {
+            mark_qualified(reading, queue, &mut messages).await?;
         }
         if messages.len() == leased.grants().len() {
             leased.hand_over(|_| true);
@@ -315,6 +319,7 @@ fn to_delivered(grant: &Grant, has_more: bool) -> DeliveredMessage {
         failed: grant.failed,
         first_ms: grant.first_ms,
         has_more: has_more.then_some(true),
+        is_qualified: None,
         append_time_ms: 0,
         state: 0,
         payload: 0,
@@ -378,6 +383,7 @@ fn scan_messages(
                 failed: message.failed,
                 first_ms: message.first_acquired_ms,
                 has_more: None,
+                is_qualified: None,
                 append_time_ms: batch.row.append_time,
                 state: standing.number(),
                 payload: 0,

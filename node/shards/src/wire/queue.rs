@@ -166,6 +166,9 @@ pub struct DeliveredMessage {
     /// Whether the leader may have leased further messages for the consumer's next receive.
     #[n(10)]
     pub has_more: Option<bool>,
+    /// Whether the message's webhook id identifies its cluster. Set only for push links and moves.
+    #[n(11)]
+    pub is_qualified: Option<bool>,
 }
 
 /// The message counts of a queue.

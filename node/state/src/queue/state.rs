@@ -150,6 +150,10 @@ pub struct QueueState {
     /// The messages that the queue held when a client's declaration lowered its limits.
     #[n(38)]
     pub spared: Option<Spared>,
+    /// The offset of the first message that was stored at the feature level
+    /// [`QUALIFIED_IDS`](FeatureLevel::QUALIFIED_IDS). Earlier ones keep their webhook ids.
+    #[n(39)]
+    pub qualified_from: Option<u64>,
 }
 
 /// The effects of a grace period on a queue.

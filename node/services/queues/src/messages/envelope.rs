@@ -12,16 +12,13 @@ use crate::messages::address::caller_deadline;
 use crate::messages::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};
 use crate::messages::path::PATH;
 use crate::messages::receipt::Ids;
+use crate::messages::webhook::{MESSAGE_ID, QUALIFIED};
 use crate::messages::{deaths, origin};
 
 /// Header that names the queue from which a message was first dead-lettered.
 pub const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
 /// Header with the reason why a message was last dead-lettered.
 pub const REASON: &[u8] = b"kontiki.dlq.reason";
-/// Header with the id under which a moved message was first delivered. Unlike [`ORIGINAL_ID`], it
-/// survives SQS's move tasks, and is absent from messages that an earlier release has moved, whose
-/// consumers know them by their current id.
-const MESSAGE_ID: &str = "kontiki.dlq.message-id";
 const ORIGINAL_ID: &str = "kontiki.dlq.original-id";
 /// Headers that are set when a message is first dead-lettered, and kept afterwards.
 const FIRST: [&str; 4] = [
@@ -68,10 +65,10 @@ pub fn bare(record: kontiki_records::Record) -> Record {
 }
 
 /// Adds the dead-letter headers to a record that moves to another queue. `direct` means that the
-/// move bypasses exchanges.
+/// move bypasses exchanges, and `is_qualified` refers to the message's id in `source`.
 pub fn envelope(
     source: &str,
-    ids: &Ids,
+    (ids, is_qualified): (&Ids, bool),
     direct: bool,
     outgoing: &OutboxRow,
     history: Option<&FailureHistory>,
@@ -89,6 +86,8 @@ pub fn envelope(
         let original = deaths::text(headers, ORIGINAL_ID).filter(|_| is_dead_letter);
         let id = original.map_or_else(|| ids.message_id(outgoing.offset), str::to_owned);
         headers.push(Header::new(MESSAGE_ID, id));
+        headers.retain(|header| header.name != QUALIFIED.as_bytes());
+        headers.extend(is_qualified.then(|| Header::new(QUALIFIED, "")));
     }
     // A move to a queue that the operator named clears the message's dead-letter history.
     if let Some(target) = target {
@@ -197,7 +196,8 @@ mod tests {
         let batch = builder.finish(kontiki_records::Compression::None, None).unwrap();
         let record = batch.records(limits).unwrap().next().unwrap().unwrap();
         let ids = Ids::without_eras(PartitionId(5));
-        let record = envelope("jobs", &ids, true, &outgoing(transfer), history, None, record);
+        let record =
+            envelope("jobs", (&ids, false), true, &outgoing(transfer), history, None, record);
         let shown = |header: &Header| {
             let value = header.value.as_deref().unwrap_or_default();
             format!("{} {}", header.name_lossy(), String::from_utf8_lossy(value))

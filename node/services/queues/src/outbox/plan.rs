@@ -150,6 +150,7 @@ async fn load(
             number: 0,
             first_ms: None,
             has_more: None,
+            is_qualified: None,
         })
         .collect();
     let (deadline, queue) = (Instant::now() + STEP_TIMEOUT, source.queue);
@@ -164,7 +165,7 @@ async fn load(
     }
     let records = records_of(&found, &payloads)?;
     let ids = queues.ids(queue);
-    let wrapped = messages.into_iter().zip(records).map(|(message, record)| {
+    let wrapped = messages.into_iter().zip(records).zip(found).map(|((message, record), found)| {
         let OutboxMessage { outgoing, history, .. } = &message;
         let edits = match outgoing.transfer {
             Transfer::Redriven { redrive, .. } => route.edits.get(&redrive),
@@ -179,8 +180,8 @@ async fn load(
         }
         let stripped = (mode == DeadLetterHeaders::Omit).then(|| bare(record.clone()));
         let direct = matches!(route.goal, TransferGoal::Queue(_));
-        let record =
-            envelope(&source.name, &ids, direct, outgoing, history.as_ref(), edits, record);
+        let id = (&ids, found.is_qualified == Some(true));
+        let record = envelope(&source.name, id, direct, outgoing, history.as_ref(), edits, record);
         LoadedMessage { message, record, stripped }
     });
     Ok(wrapped.collect())

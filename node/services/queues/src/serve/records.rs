@@ -8,7 +8,9 @@ use bytes::Bytes;
 use kontiki_raft::Shard;
 use kontiki_records::{BatchBuilder, Decompressor};
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::leader_read::{OpenBatch, ReadAhead, ReadContext, StorageResult};
+use kontiki_shards::leader_read::{
+    OpenBatch, ReadAhead, ReadContext, StorageResult, deleted_error,
+};
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read::Batch;
@@ -38,10 +40,31 @@ pub(crate) async fn load_local(
         load(&reading, queue, messages, None).await?;
     let first = messages.iter().zip(wanted).take_while(|(found, offset)| found.offset == *offset);
     messages.truncate(first.count());
+    mark_qualified(&reading, queue, &mut messages).await?;
     match damage {
         Some((_, error)) if messages.is_empty() => Err(error),
         Some(_) | None => Ok((messages, payloads)),
     }
+}
+
+/// Sets [`DeliveredMessage::is_qualified`] of messages whose records were read.
+pub(super) async fn mark_qualified(
+    reading: &ReadContext<'_>,
+    queue: PartitionId,
+    messages: &mut [DeliveredMessage],
+) -> Result<(), Error> {
+    if messages.is_empty() {
+        return Ok(());
+    }
+    let (view, space) = reading.replica.view();
+    let Some(state) = rows::queue(view.as_ref(), space, queue)? else {
+        reading.check_hosted([queue]).await?;
+        return Err(deleted_error());
+    };
+    for message in messages {
+        message.is_qualified = state.qualified_from.map(|first| message.offset >= first);
+    }
+    Ok(())
 }
 
 /// Messages to return to a client, and the record batches that hold their content.

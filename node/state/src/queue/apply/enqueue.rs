@@ -350,6 +350,9 @@ pub(super) fn admit(
     arrivals: impl Iterator<Item = IncomingMessage>,
     base: Offset,
 ) -> Result<(), Error> {
+    if update.ctx.level >= FeatureLevel::QUALIFIED_IDS {
+        update.queue.state.qualified_from.get_or_insert(base.0);
+    }
     let end = update.partition.log_end_offset;
     let mut admission = Admission::begin(update, end.0 - base.0);
     update.settle_counts = Some(BTreeMap::new());
