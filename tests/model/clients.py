@@ -13,8 +13,6 @@ from cluster import Cluster
 from confluent_kafka.admin import AdminClient
 from google.protobuf.message import Message
 
-import kontiki
-
 R = TypeVar("R", bound=Message)
 # Only ends a call that hangs.
 TIMEOUT_S = 60
@@ -27,7 +25,7 @@ class Clients:
         self.cluster = cluster
         self.node = node
         self.closing = contextlib.ExitStack()
-        self.native = kontiki.Client(cluster.addresses("client", node))
+        self.native = cluster.connect(node)
         self.closing.callback(self.native.close)
 
     def close(self) -> None:
@@ -38,12 +36,25 @@ class Clients:
         return self.native.connection.call(method, request, response, idempotent=True)
 
     def kafka_options(self) -> dict[str, Any]:
-        return {
+        options: dict[str, Any] = {
             "bootstrap.servers": self.cluster.addresses("kafka", self.node),
             "log_level": 0,
             "reconnect.backoff.ms": 20,
             "reconnect.backoff.max.ms": 200,
         }
+        if user := self.cluster.user():
+            options |= {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"}
+            options["sasl.username"], options["sasl.password"] = user
+        return options
+
+    def authority(self, listener: str) -> str:
+        """Returns the part of a URL with the login and the address."""
+        address, user = self.cluster.address(listener, self.node), self.cluster.user()
+        return f"{':'.join(user)}@{address}" if user else address
+
+    def metadata(self) -> list[tuple[str, str]]:
+        """Returns the login for a gRPC channel that is not the Python package's."""
+        return [it for it in self.native.connection.metadata() if it[0] == "authorization"]
 
     def kafka_producer(self, options: dict[str, Any]) -> confluent_kafka.Producer:
         limits = {"message.max.bytes": 8 << 20, "message.timeout.ms": TIMEOUT_S * 1000}
@@ -78,15 +89,16 @@ class Clients:
         return self.connect_amqp()
 
     def connect_amqp(self) -> Any:
-        url = f"amqp://{self.cluster.address('amqp', self.node)}?heartbeat=0"
+        url = f"amqp://{self.authority('amqp')}?heartbeat=0"
         connection = pika.BlockingConnection(pika.URLParameters(url))
         self.closing.callback(lambda: connection.close() if connection.is_open else None)
         return connection
 
     @cached_property
     def kurrentdb(self) -> kurrentdbclient.KurrentDBClient:
-        address = self.cluster.address("kurrentdb", self.node)
-        url = f"kurrentdb://{address}?Tls=false&DefaultDeadline={TIMEOUT_S}"
+        # This client sends a password only with TLS.
+        tls = f"TlsCaFile={self.cluster.ca_file}" if self.cluster.user() else "Tls=false"
+        url = f"kurrentdb://{self.authority('kurrentdb')}?{tls}&DefaultDeadline={TIMEOUT_S}"
         client = kurrentdbclient.KurrentDBClient(url)
         self.closing.callback(client.close)
         return client

@@ -11,6 +11,8 @@ from pathlib import Path
 from checks import equal, require
 from harness import Failure, ServerCluster, Word
 
+import kontiki
+
 NODES = (1, 2, 3)
 # Each of these counts a bug.
 COUNTERS = (
@@ -31,6 +33,16 @@ SETTINGS = (
 class Cluster(ServerCluster):
     def __init__(self, folder: Path, *settings: str, nodes: int = len(NODES)) -> None:
         super().__init__(folder, *SETTINGS, *settings, nodes=nodes, off=["management", "registry"])
+        self.ca_file: Path | None = None
+
+    def user(self) -> tuple[str, str] | None:
+        """Returns the name and password of the clients, if the nodes have access control."""
+        return (self.login["KONTIKI_USER"], self.login["KONTIKI_PASSWORD"]) if self.login else None
+
+    def connect(self, node: int = 1) -> kontiki.Client:
+        user, password = self.user() or (None, None)
+        security = kontiki.Security(user=user, password=password)
+        return kontiki.Client(self.addresses("client", node), security=security)
 
     def now_ms(self) -> int:
         return int(time.time() * 1000)

@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import itertools
 import multiprocessing
+import random
 import tempfile
 import time
 from collections import Counter
@@ -15,6 +16,7 @@ from typing import Any
 
 import drill_switch  # noqa: F401 (registers operations)
 from drill_checks import check_store
+from drill_rights import check_rights, draw_changes
 from drill_world import DAY_S, EXPIRING_QUEUE, PROCEDURES, Drill, compile_preload, procedure
 from execution import Failed, check_everything, failure_of, report
 from harness import wait_until
@@ -36,6 +38,11 @@ APPLICATIONS = {
 }
 # The procedures that run while a command is held.
 OVERLAPPING = {"back_up": 8, "prune": 2, "damage": 1, "restart_nodes": 1, "rotate_key": 1}
+# The procedures that replace or restart the cluster, or change keys. For the others, the check of
+# each new backup compares the rights.
+RIGHTS_AT_RISK = frozenset(
+    "back_up_with_wrong_clock pass_days recover restart_nodes restore rotate_key switch".split()
+)
 # The model has no clock for the first four, and the AWS client does not share the shifted one.
 UNUSED = frozenset("deduplication-ids delayed expiring old-timestamps sqs sns".split())
 TOPICS: tuple[Settings, ...] = (
@@ -116,6 +123,34 @@ def draw_plan(draw: Draw) -> list[Step]:
             add(draw.one("resume", "resume", "kill"))
     # The schedule continues with whatever the procedures have left.
     add("back_up", incremental=True)
+    return with_insertions(draw, steps)
+
+
+def with_insertions(draw: Draw, earlier: list[Step]) -> list[Step]:
+    """Adds rights, leases and recoveries from their own random stream, which changes no step."""
+    draw.random = random.Random(f"insertions {draw.seed}")
+    steps: list[Step] = []
+
+    def add(name: str, probability: float) -> None:
+        if draw.chance(probability, name):
+            steps.append(Step(name, OPERATIONS[name].draw(draw)))
+
+    for step in earlier:
+        if step.name in PROCEDURES and step.name != "found_cluster":
+            add("change_rights", 0.3)
+        if step is earlier[-1]:
+            add("recover", 0.3)
+        steps.append(step)
+        if step.name == "found_cluster":
+            add("grant_rights", 1)
+            add("hold_leases", 0.5)
+    for step in steps:
+        if step.name in ("restore", "recover", "switch"):
+            step.arguments["reissues"] = draw.chance(0.6)
+        if step.name == "switch":
+            step.arguments["items"] = draw_changes(draw)["items"] * draw.allows("change_rights")
+            step.arguments["copies_secrets"] = draw.chance(0.6)
+            step.arguments["backs_up_fenced"] = draw.chance(0.7, "fenced-backups")
     return steps
 
 
@@ -145,6 +180,8 @@ class Runner:
                     drill.settle()
                     if step.name in PROCEDURES:
                         check_store(drill)
+                    if step.name in RIGHTS_AT_RISK:
+                        check_rights(drill, drill.cluster, drill.rights, f"after {step.name}")
                     if self.options.verbose:
                         print(f"  {time.monotonic() - started:5.2f} s  {step}", flush=True)
                 check_everything(drill)

@@ -10,7 +10,8 @@ import queue_writers
 import topic_readers
 from checks import equal, require
 from drill_bucket import URL, Access
-from drill_checks import check_restored, check_store, restore_command, verify
+from drill_checks import check_restored, check_store, leasing, restore_command, verify
+from drill_rights import take_over_rights
 from drill_world import DAY_S, EXPIRING_QUEUE, Backup, Drill, Site, finish, procedure
 from harness import TIMEOUT_S
 from plan import Arguments, Draw
@@ -53,10 +54,11 @@ def back_up(drill: Drill, incremental: bool, keep: int, via: str, error_s: int =
     target = URL if via == "s3" else drill.bucket.folder
     env = drill.bucket.grant(Access()) | {"DRILL_CLOCK_S": str(drill.clock_s + error_s)}
     flags = create_flags(drill, incremental, keep)
-    done = drill.cluster.run("backup", "create", target, *flags, "--output=json", env=env)
-    require(done.returncode == 0, "command", f"backup create {flags}: {done.stderr}")
+    with leasing(drill):
+        done = drill.cluster.run("backup", "create", target, *flags, "--output=json", env=env)
+        require(done.returncode == 0, "command", f"backup create {flags}: {done.stderr}")
+        register(drill)
     created = json.loads(done.stdout)
-    register(drill)
     backup = drill.backups[created["backup"]]
     drill.reached["backups pruned"] += len(created.get("deleted", ()))
     drill.reached["overlaps"] += bool(drill.held)
@@ -287,7 +289,7 @@ def check_not_half_restored(site: Site) -> None:
         ],
     },
 )
-def restore(drill: Drill, age: int, kills: list[tuple[int, str]]) -> None:
+def restore(drill: Drill, age: int, kills: list[tuple[int, str]], reissues: bool = True) -> None:
     """Continues on a new cluster with an earlier state."""
     resume(drill)
     if not (intact := drill.intact()):
@@ -305,4 +307,26 @@ def restore(drill: Drill, age: int, kills: list[tuple[int, str]]) -> None:
     site.command(*words)
     site.wait_until_healthy()
     drill.move_to_spare()
+    take_over_rights(drill, backup.snapshot.rights, reissues)
     check_restored(drill, drill, backup.snapshot)
+
+
+@procedure(0, lambda draw: {"graceful": draw.chance(0.5)})
+def recover(drill: Drill, graceful: bool, reissues: bool = True) -> None:
+    """Continues on a new cluster with a backup from the data directories of all nodes."""
+    resume(drill)
+    old, new = drill.cluster, drill.spare
+    target = drill.folder / f"recovered-{drill.generation}"
+    with leasing(drill):
+        drill.disconnect()
+        for node in old.listeners:
+            old.stop(node, graceful)
+        directories = (old.data / str(node) for node in old.listeners)
+        old.command("recover", *directories, f"--to={target}", f"--work-dir={drill.folder}")
+        new.found(drill.clock_s)
+        new.command("backup", "restore", target)
+        new.wait_until_healthy()
+        drill.move_to_spare()
+        take_over_rights(drill, drill.rights, reissues)
+        check_restored(drill, drill, drill.snapshot())
+    drill.reached["recoveries"] += 1

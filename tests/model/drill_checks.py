@@ -1,15 +1,62 @@
 """The checks of the backups after each step of the operator."""
 
 import contextlib
+import dataclasses
 import json
+from collections.abc import Iterator
 
 import offsets
 import queue_readers
 from checks import Failure, equal, require
 from drill_bucket import URL, Access
-from drill_world import DAY_S, EXPIRING_QUEUE, Backup, Drill, Snapshot
+from drill_rights import check_restored_rights
+from drill_world import DAY_S, EXPIRING_QUEUE, Backup, Drill, Snapshot, procedure
 from execution import check_everything, settle
+from queue_writers import LONG_S
 from world import World
+
+import kontiki
+
+# It drops a message after one attempt.
+LEASED_QUEUE = "last-attempt"
+
+
+@procedure(0, lambda draw: {})
+def hold_leases(drill: Drill) -> None:
+    settings = {"attempts_max": "1", "retention_ms": "-1"}
+    drill.clients.native.create_queue(LEASED_QUEUE, settings=settings)
+    drill.holds_leases = True
+
+
+@contextlib.contextmanager
+def leasing(drill: Drill) -> Iterator[None]:
+    """Keeps a message on its last attempt during the block, unless that leaves the cluster."""
+    if not drill.holds_leases:
+        yield
+        return
+    drill.clients.native.send(LEASED_QUEUE, b"hello")
+    (message,) = drill.clients.native.receive(LEASED_QUEUE, lease=LONG_S)
+    generation, drill.leased = drill.generation, message
+    yield
+    drill.leased = None
+    if drill.generation == generation:
+        drill.clients.native.acknowledge(message)
+
+
+def check_returned(drill: Drill, world: World, leased: kontiki.Message) -> None:
+    """The consumer of a lease stays behind, so its message must get the attempt again."""
+    native = world.clients.native
+
+    def receive() -> None:
+        received = native.receive(LEASED_QUEUE, lease=LONG_S)
+        equal("attempt", "a receive of the leased message", [it.id for it in received], [leased.id])
+        native.acknowledge(*received)
+
+    # If days have passed, the lease has expired.
+    with contextlib.suppress(kontiki.LeaseEndedError):
+        native.release(dataclasses.replace(leased, settled=None))
+    world.eventually(receive)
+    drill.reached["returned leases"] += 1
 
 
 def await_retention(world: World) -> None:
@@ -28,14 +75,16 @@ def await_retention(world: World) -> None:
     native.delete_topic(name)
 
 
-def check_restored(drill: Drill, world: World, snapshot: Snapshot) -> None:
+def check_restored(drill: Drill, world: World, snapshot: Snapshot, has_grace: bool = True) -> None:
     """Requires that a restored or promoted cluster has the snapshot after retention has run."""
     snapshot.load(world)
+    if snapshot.leased:
+        check_returned(drill, world, snapshot.leased)
     await_retention(world)
     check_everything(world)
     for topic in world.topics.values():
         offsets.check_lag(world, topic)
-    queue = world.queues.get(EXPIRING_QUEUE)
+    queue = world.queues.get(EXPIRING_QUEUE) if has_grace else None
     if queue and queue.messages and queue.settings["retention_ms"] != "-1" and drill.clock_s:
         if drill.clock_s - snapshot.clock_s_max > DAY_S:
             equal("expired", "a receive", world.clients.native.receive(queue.name), [])
@@ -58,6 +107,7 @@ def rehearse(drill: Drill, backup: Backup) -> None:
     world = World(site, "", drill.patience_s, settle)
     with contextlib.closing(site), contextlib.closing(world.clients):
         site.command(*restore_command(drill, backup))
+        check_restored_rights(drill, site, backup.snapshot.rights, f"restored from {backup.name}")
         try:
             check_restored(drill, world, backup.snapshot)
         except Failure as failure:

@@ -1,4 +1,4 @@
-"""Shows that the drill detects three ways to lose data while every command succeeds.
+"""Shows that the drill detects ways to lose data or open access while every command succeeds.
 
 The operator makes these mistakes in place of the program, so they need no special build.
 """
@@ -28,12 +28,15 @@ MUTANTS = (
     Mutant("prune-trusts-newest", "back_up damage prune", "best", 257),
     Mutant("no-grace-period", "back_up pass_days", "restored", 74),
     Mutant("no-final-backup", "switch", "lost", 1),
+    # Users are created again with their roles, but without passwords.
+    Mutant("users-lose-their-kind", "back_up grant_rights", "rights-gained", 1),
 )
 
 
 def plan_for(mutant: Mutant, seed: int) -> list[Step]:
     without = {name for name, weight in PROCEDURES.items() if weight}
     without |= {"three-nodes", "expiring-queue", "planned-switches"}
+    without |= {"grant_rights", "change_rights", "hold_leases", "recover"}
     return draw_plan(Draw(seed, frozenset(without - set(mutant.procedures.split()))))
 
 

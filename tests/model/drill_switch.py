@@ -7,7 +7,7 @@ import math
 import signal
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,7 +18,8 @@ import queue_readers
 import topic_readers
 from checks import equal, require
 from drill_backups import resume
-from drill_checks import check_restored
+from drill_checks import check_restored, leasing
+from drill_rights import LINK, Change, change_rights, create_link_user, take_over_rights
 from drill_world import Drill, Site, finish, procedure
 from event_model import STORE
 from plan import Arguments, Draw
@@ -85,7 +86,7 @@ def writing(drill: Drill, is_standby: bool) -> Iterator[list[Write]]:
     ended = threading.Event()
 
     def keep_trying(site: Site, target: str) -> None:
-        with kontiki.Client(site.addresses("client")) as client:
+        with site.connect() as client:
             while not ended.wait(0.05):
                 # An append would create the store in a cluster that is not yet a standby.
                 if (site, target, is_standby) == (drill.spare, STREAM, False):
@@ -139,17 +140,24 @@ def adopt(drill: Drill, writes: list[Write]) -> None:
     require(not lost, "lost", f"{len(lost)} acknowledged writes are missing, such as {lost[:3]}")
 
 
-def write_link_file(drill: Drill) -> Path:
+def write_link_file(drill: Drill, copies_secrets: bool) -> Path:
+    def connection(site: Site) -> str:
+        with site.connect() as client:
+            create_link_user(client)
+        addresses, files = site.addresses("client").split(","), drill.credentials
+        login = f'user = "{LINK}", password_file = "{files.password_file}"'
+        return f'{{ bootstrap = {addresses}, ca_file = "{files.authority}", {login} }}'
+
     file = drill.folder / "links.toml"
-    primary, standby = (it.addresses("client").split(",") for it in (drill.cluster, drill.spare))
     # The nodes leave this port unused.
     file.write_text(f"""
         listen = "{drill.spare.address("management")}"
         [standby.drill]
         store = "standby-{next(IDS)}"
         key_file = "{drill.key_file}"
-        primary.bootstrap = {primary}
-        cluster.bootstrap = {standby}
+        credentials = {str(copies_secrets).lower()}
+        primary = {connection(drill.cluster)}
+        cluster = {connection(drill.spare)}
     """)
     return file
 
@@ -199,6 +207,18 @@ def conclude(drill: Drill, file: Path, ending: str) -> Site:
     return drill.spare
 
 
+def check_fenced_backup(drill: Drill) -> None:
+    """The old primary's schedule runs once more. Its backup is the latest, but has older data."""
+    store = drill.folder / f"both-{drill.generation}"
+    newest, _ = (
+        json.loads(site.command("backup", "create", store, "--output=json"))["backup"]
+        for site in (drill.spare, drill.cluster)
+    )
+    chosen = json.loads(drill.spare.command("backup", "verify", store, "--output=json"))["backup"]
+    equal("fenced", "the default backup", chosen, newest)
+    drill.reached["backups of a fenced primary"] += 1
+
+
 def draw_switch(draw: Draw) -> Arguments:
     if not draw.allows("planned-switches"):
         # Stopping the primary and promoting the standby loses the writes since the last backup.
@@ -219,20 +239,59 @@ def draw_switch(draw: Draw) -> Arguments:
 
 
 @procedure(1.7, draw_switch)
-def switch(drill: Drill, has_link: bool, faults: list[tuple[str, int, str]], ending: str) -> None:
-    """Each fault is a command's flag, its last network write, and what is then killed or run."""
+def switch(
+    drill: Drill,
+    has_link: bool,
+    faults: list[tuple[str, int, str]],
+    ending: str,
+    items: Sequence[Change] = (),
+    copies_secrets: bool = True,
+    reissues: bool = True,
+    backs_up_fenced: bool = False,
+) -> None:
+    """Each fault is a command's flag, its last network write, and what is then killed or run.
+
+    The items change rights after the link's first copy.
+    """
     resume(drill)
     get_topic(drill, TOPIC)
     get_queue(drill, QUEUE)
     events.get_store(drill)
-    drill.disconnect()
-    old, new, file = drill.cluster, drill.spare, write_link_file(drill)
-    new.found(drill.clock_s)
+    drill.spare.found(drill.clock_s)
+    file, is_planned = write_link_file(drill, copies_secrets), ending != "failover"
+    with leasing(drill):
+        writes, primary = switch_under_load(drill, file, has_link, faults, ending, items)
+        if primary is drill.cluster:
+            drill.spare.check_counters()
+            drill.spare.destroy()
+            adopt(drill, writes)
+            return
+        if backs_up_fenced and is_planned:
+            check_fenced_backup(drill)
+        drill.move_to_spare()
+        adopt(drill, writes)
+        if not copies_secrets:
+            take_over_rights(drill, drill.rights, reissues)
+        check_restored(drill, drill, drill.snapshot(), has_grace=not is_planned)
+
+
+def switch_under_load(
+    drill: Drill,
+    file: Path,
+    has_link: bool,
+    faults: list[tuple[str, int, str]],
+    ending: str,
+    changes: Sequence[Change],
+) -> tuple[list[Write], Site]:
+    """Returns the attempts of the writers, and the final primary."""
+    old, new = drill.cluster, drill.spare
     with contextlib.ExitStack() as running:
         if has_link:
             link = new.spawn("link", "link", "run", file)
             running.callback(link.kill)
             link.until("the first backup", lambda: is_caught_up(new, file))
+        change_rights(drill, changes)
+        drill.disconnect()
         writes = running.enter_context(writing(drill, is_standby=has_link))
         await_writes(drill, writes, old)
         for fault in faults:
@@ -243,11 +302,4 @@ def switch(drill: Drill, has_link: bool, faults: list[tuple[str, int, str]], end
     last_s = max(it.started_s for it in writes if it.site is old and it.acknowledged_s)
     detail = "the old primary has acknowledged a write after the standby"
     require(all(last_s < it for it in promoted_s), "primaries", detail)
-    if primary is old:
-        new.check_counters()
-        new.destroy()
-        adopt(drill, writes)
-    else:
-        drill.move_to_spare()
-        adopt(drill, writes)
-        check_restored(drill, drill, drill.snapshot())
+    return writes, primary

@@ -14,6 +14,7 @@ from checks import eventually, require
 from clients import Clients
 from cluster import Cluster
 from drill_bucket import Access, Bucket
+from drill_logins import ADMINISTRATOR, PASSWORD, Credentials, Table
 from event_model import Store
 from execution import settle
 from harness import TIMEOUT_S, Program, Word, wait_until
@@ -21,6 +22,8 @@ from plan import Arguments, Draw, F, operation
 from queue_model import Queue
 from topic_model import Topic
 from world import World
+
+import kontiki
 
 DAY_S = 86_400
 # Its messages expire after a day.
@@ -53,10 +56,15 @@ def compile_preload(folder: Path) -> Path:
 
 
 class Site(Cluster):
-    """A cluster whose nodes and commands have a shifted wall clock."""
+    """A cluster whose nodes and commands have a shifted wall clock, and log in as administrator."""
 
-    def __init__(self, folder: Path, preload: Path, nodes: int, shards: int) -> None:
-        super().__init__(folder, *SETTINGS, f"cluster.shards={shards}", nodes=nodes)
+    def __init__(
+        self, folder: Path, nodes: int, preload: Path, shards: int, credentials: Credentials
+    ) -> None:
+        settings = *SETTINGS, f"cluster.shards={shards}", *credentials.settings()
+        super().__init__(folder, *settings, nodes=nodes)
+        self.ca_file = credentials.authority
+        self.login = {"KONTIKI_USER": ADMINISTRATOR, "KONTIKI_PASSWORD": PASSWORD}
         self.environment |= {"LD_PRELOAD": str(preload), "DRILL_CLOCK_S": "0"}
 
     def now_ms(self) -> int:
@@ -117,10 +125,13 @@ class Snapshot:
     store: Store | None
     # The largest shift that a node's clock has had, so no message is newer.
     clock_s_max: int
+    rights: Table
+    # A message that is leased for its last attempt.
+    leased: kontiki.Message | None
 
     def load(self, world: World) -> None:
-        it = copy.deepcopy(self)
-        world.topics, world.queues, world.store = it.topics, it.queues, it.store
+        data = self.topics, self.queues, self.store
+        world.topics, world.queues, world.store = copy.deepcopy(data)
 
 
 @dataclass
@@ -148,10 +159,12 @@ class Drill(World):
     def __init__(
         self, folder: Path, preload: Path, patience_s: float, nodes: int = 1, shards: int = 1
     ) -> None:
-        super().__init__(Site(folder / "south", preload, nodes, shards), "", patience_s, settle)
+        self.credentials = Credentials(folder / "credentials")
+        common = preload, shards, self.credentials
+        super().__init__(Site(folder / "south", nodes, *common), "", patience_s, settle)
         # The cluster that a restore or a switch moves to, and the one that checks backups.
-        self.spare = Site(folder / "north", preload, nodes, shards)
-        self.scratch = Site(folder / "scratch", preload, 1, shards)
+        self.spare = Site(folder / "north", nodes, *common)
+        self.scratch = Site(folder / "scratch", 1, *common)
         self.folder = folder
         self.bucket = Bucket(folder / "backups")
         self.key_file = folder / "backup.key"
@@ -165,12 +178,17 @@ class Drill(World):
         self.held: tuple[Program, Access] | None = None
         # The day and the checksums of the store at the last check.
         self.checked: object = (0, {})
+        self.rights: Table = {}
+        # Whether a message is leased for its last attempt during backups and switches.
+        self.holds_leases = False
+        self.leased: kontiki.Message | None = None
         self.mutant = ""
         # The situations that were reached, since a step that does not apply does nothing.
         self.reached: Counter[str] = Counter()
 
     def snapshot(self) -> Snapshot:
-        return copy.deepcopy(Snapshot(self.topics, self.queues, self.store, self.clock_s_max))
+        data = copy.deepcopy((self.topics, self.queues, self.store))
+        return Snapshot(*data, self.clock_s_max, self.rights, self.leased)
 
     def intact(self) -> list[Backup]:
         """Returns the backups that the last check found intact, oldest first."""

@@ -225,7 +225,8 @@ class Stream:
         options = [("grpc.max_receive_message_length", -1)]
         self.channel = grpc.insecure_channel(address, options)
         call = self.channel.stream_stream("/kontiki.v1.Queue/StreamingReceive")
-        responses = call(iter(self.requests.get, None), timeout=4 * world.patience_s)
+        requests, metadata = iter(self.requests.get, None), world.clients.metadata()
+        responses = call(requests, timeout=4 * world.patience_s, metadata=metadata)
         self.responses = map(queue_pb2.StreamingReceiveResponse.FromString, responses)
 
     def send(self, **fields: Any) -> None:

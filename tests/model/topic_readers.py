@@ -103,7 +103,8 @@ def follow_subscription(world: World, model: Topic) -> Iterator[Seen]:
     with grpc.insecure_channel(address) as channel:
         subscribe = channel.stream_stream("/kontiki.v1.PubSub/Subscribe")
         try:
-            for data in subscribe(iter(requests.get, None), timeout=world.patience_s):
+            sent, metadata = iter(requests.get, None), world.clients.metadata()
+            for data in subscribe(sent, timeout=world.patience_s, metadata=metadata):
                 response = pubsub_pb2.SubscribeResponse.FromString(data)
                 for record in response.records:
                     yield from_proto(response.partition, record)
