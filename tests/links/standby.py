@@ -40,12 +40,20 @@ def await_backup(link):
         raise AssertionError(f"{error}: {link.status()}") from None
 
 
+def create_link_user(cluster, *rules):
+    cluster.command("role", "create", "standby")
+    for rule in rules:
+        cluster.command("rule", "allow", "role:standby", *rule.split())
+    cluster.create_user("standby-link")
+    cluster.command("user", "alter", "standby-link", "--role=standby")
+
+
 def check_guide(folder):
     """Traps 17 and 18, with the fewest permissions that a failover needs."""
     with Cluster(folder / "north", 1, secure=True) as north:
-        north.create_user("standby-link", "alter cluster", "alter access")
+        create_link_user(north, "alter cluster", "alter access")
         with Cluster(folder / "south", 1, secure=True) as south:
-            south.create_user("standby-link", "read cluster", "alter access")
+            create_link_user(south, "read cluster", "alter access")
             south.create_user("ann", "read,write any orders*")
             key = south.json("user create-key ann")
             south.command("topic", "create", "orders")

@@ -13,7 +13,7 @@ use kontiki_storage::id::ShardId;
 
 use super::cluster::{TestCluster, three_nodes};
 use super::logins::authenticator;
-use super::node::{TestNode, eventually, node, record, records};
+use super::node::{TestNode, eventually, node, node_of_release, record, records};
 use crate::backup::{BackupContents, BackupInfo, BackupPart};
 use crate::groups::coordinator::Committer;
 use crate::groups::offsets::Offset;
@@ -214,6 +214,33 @@ async fn users_roles_and_rules_are_restored_without_secrets() {
     new.session.add_rule(later).await.unwrap();
     let rules = new.session.list_rules().unwrap();
     assert_eq!(rules.len(), 10 + 10 + 1 + 1, "no rule is overwritten or duplicated");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_user_stays_local_below_the_level_that_stores_it() {
+    use kontiki_state::catalog::{FeatureLevel, FeatureRange};
+    let newest = FeatureLevel(FeatureLevel::LOCAL_USERS.0 - 1);
+    let start = async || {
+        let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
+        let node = node_of_release(features, crate::testing::Disk::new(), Options::default()).await;
+        eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
+        node
+    };
+    let (old, new) = (start().await, start().await);
+    old.session.create_user(user("ops", "administrator")).await.unwrap();
+    let ann = NewUser { password: String::new(), ..user("ann", "administrator") };
+    old.session.create_user(ann).await.unwrap();
+    back_up(&old.session).await.restore(&new.session).await;
+    let access = new.broker.node().catalog.read(|catalog| Arc::clone(catalog.access()));
+    assert_eq!(["ann", "ops"].map(|name| access.user(name).unwrap().is_local()), [false, true]);
+    for password in ["", "password of ops"] {
+        let login = Credentials::Password { name: "ops", password };
+        assert!(authenticator(&new).authenticate(login, None).await.is_err());
+    }
+    eventually("health warns", || {
+        new.broker.overview().problems.iter().any(|it| it.kind.name() == "users_in_doubt")
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -78,7 +78,7 @@ async fn set_user_origin(
     let origin = match request.origin() {
         v1::UserOrigin::Local => Origin::Local,
         v1::UserOrigin::External => Origin::External,
-        _ => return Err(Error::invalid("origin", request.origin, "local or external")),
+        _ => Origin::Unknown,
     };
     service.session.set_user_origin(request.name, origin).await?;
     Ok(v1::SetUserOriginResponse::default())

@@ -119,6 +119,9 @@ impl Authenticator {
     /// unavailable.
     #[boxed]
     pub async fn set_user_origin(&self, name: String, origin: Origin) -> Result<(), Error> {
+        if origin == Origin::Unknown {
+            return Err(Error::invalid("origin", origin.name(), "local or external"));
+        }
         self.node().require_level(FeatureLevel::LOCAL_USERS, "declaring a user's origin")?;
         let alter = AlterUser { name, origin: Some(origin), ..AlterUser::default() };
         self.propose_change(Command::AlterUser(alter)).await

@@ -217,4 +217,15 @@ mod tests {
             assert_eq!(format_rule(&rule), format!("deny {shown} all any a"));
         }
     }
+
+    #[test]
+    fn a_rule_for_a_user_named_everybody_gets_a_warning() {
+        let warns = |subject| {
+            let names = ResourceNames::Prefix(String::new());
+            let rule = Rule { subject, allow: false, rights: Rights::ALL, kind: None, names };
+            rule_warning(&rule).is_some()
+        };
+        assert!(warns(RuleSubject::User("Everybody".into())));
+        assert!(!warns(RuleSubject::User("ann".into())) && !warns(RuleSubject::AllUsers));
+    }
 }

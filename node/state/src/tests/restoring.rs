@@ -1,6 +1,7 @@
 //! Tests of restoring a shard's rows from a backup into another cluster.
 
 mod standby;
+mod users;
 
 use bytes::Bytes;
 use kontiki_storage::id::{
@@ -356,7 +357,7 @@ fn era(number: u64) -> Option<NewEra> {
     Some(NewEra {
         era: Era(number),
         ends: QueueEnds::from([(PartitionId(1), Offset(4))]),
-        grace_until_ms: None,
+        ..NewEra::default(),
     })
 }
 

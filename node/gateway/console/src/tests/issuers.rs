@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use kontiki_broker::access::{
-    Credentials, IssuerOptions, Kind, Options as AccessOptions, ResourceNames, Right, Rights, Rule,
-    RuleSubject,
+    Credentials, IssuerOptions, Kind, Options as AccessOptions, Origin, ResourceNames, Right,
+    Rights, Rule, RuleSubject, feed_may_read,
 };
+use kontiki_broker::feeds::FeedOwner;
 use kontiki_broker::testing::{self, AuditFile};
 use kontiki_broker::{Client, Component, Error, Kind as ErrorKind, Parameter, ParameterKey};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
@@ -154,6 +155,8 @@ async fn a_further_issuer_has_its_own_keys_names_and_roles() {
     assert_eq!(pod.principal().name(), "pods:ann");
     assert_eq!(pod.roles(), ["pods:shop"]);
     assert!(people.log_in(&node, 1, claims).await.unwrap().may_do_everything());
+    let person = json!({ "sub": "bob", "roles": ["pods:shop"] });
+    assert_eq!(people.log_in(&node, 1, person).await.unwrap().roles(), ["(deny only) pods:shop"]);
     assert!(people.log_in(&node, 2, ann()).await.is_err());
     assert!(pods.log_in(&node, 1, ann()).await.is_err());
     let error = people.log_in(&node, 1, json!({ "sub": "pods:ann" })).await.unwrap_err();
@@ -171,6 +174,8 @@ async fn a_token_gets_no_rights_of_a_password_and_escapes_no_deny_rule() {
     node.create_user("boss", "correct horse", &["administrator"]).await;
     node.create_user("temp", "correct horse", &["temps"]).await;
     node.create_user("ann", "", &["administrator"]).await;
+    node.create_user("job", "", &["administrator"]).await;
+    node.session().set_user_origin("job".into(), Origin::Local).await.unwrap();
     let temps = || RuleSubject::Role("temps".into());
     for (subject, allow, topic) in
         [(RuleSubject::AllUsers, true, "pay"), (temps(), false, "payroll"), (temps(), true, "own")]
@@ -186,6 +191,7 @@ async fn a_token_gets_no_rights_of_a_password_and_escapes_no_deny_rule() {
         (ann(), [true, true, true]),
         (json!({ "sub": "root" }), [true, true, false]),
         (json!({ "sub": "boss" }), [true, true, false]),
+        (json!({ "sub": "job" }), [true, true, false]),
         (json!({ "sub": "temp" }), [true, false, false]),
         (json!({ "sub": "bob", "roles": ["temps"] }), [true, false, true]),
         (json!({ "sub": "bob", "_claim_names": { "roles": "a" } }), [true, false, false]),
@@ -194,7 +200,53 @@ async fn a_token_gets_no_rights_of_a_password_and_escapes_no_deny_rule() {
         let may_read = |topic| client.allowed(Right::Read, Kind::Topic, topic);
         assert_eq!(["payments", "payroll", "own"].map(may_read), expected, "{claims}");
         assert_eq!(client.allowed(Right::Read, Kind::Queue, "jobs"), claims == ann(), "{claims}");
+        let (user, roles) = (client.principal().name().to_owned(), client.token_roles());
+        let owner = FeedOwner { user, roles, created_ms: client.user_created_ms() };
+        let access = node.session().read_definitions(|it| Arc::clone(it.access())).await.unwrap();
+        let copies = ["payments", "payroll", "own"].map(|it| feed_may_read(&access, &owner, it));
+        assert_eq!(copies, expected, "the feed of {claims}");
     }
+}
+
+#[tokio::test]
+async fn a_string_claim_escapes_no_deny_rule_and_can_be_one_name() {
+    let issuer = Issuer::start(1).await;
+    for token_split_roles in [None, Some(false)] {
+        let base = AccessOptions { token_split_roles, ..AccessOptions::default() };
+        let node = start(issuer.options(base)).await;
+        node.session().create_role("External Staff".into()).await.unwrap();
+        let staff = || RuleSubject::Role("External Staff".into());
+        for (subject, allow, topic) in
+            [(RuleSubject::AllUsers, true, "pay"), (staff(), false, "pay"), (staff(), true, "own")]
+        {
+            let (rights, names) = (Rights::of(&[Right::Read]), ResourceNames::Exact(topic.into()));
+            let rule = Rule { subject, allow, rights, kind: Some(Kind::Topic), names };
+            node.session().add_rule(rule).await.unwrap();
+        }
+        let is_split = token_split_roles.is_none();
+        for (roles, expected) in
+            [("External Staff", [false, !is_split]), ("Wiki administrator", [true, is_split])]
+        {
+            let client = issuer.log_in(&node, 1, json!({ "sub": "bob", "roles": roles })).await;
+            let client = client.unwrap().refreshed().unwrap();
+            let reads = ["pay", "own"].map(|topic| client.allowed(Right::Read, Kind::Topic, topic));
+            assert_eq!(reads, expected, "{roles} {token_split_roles:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_restarts_during_an_outage_uses_its_cached_keys() {
+    let (issuer, dir) = (Issuer::start(1).await, Arc::new(tempfile::tempdir().unwrap()));
+    let access = issuer.options(AccessOptions::default());
+    let _first = start_in(access.clone(), Arc::clone(&dir)).await;
+    until(async || dir.path().join("issuer-keys.json").exists()).await;
+    *issuer.key.lock().unwrap() = None;
+    let (restarted, empty) = (start_in(access.clone(), dir).await, start(access).await);
+    issuer.log_in(&restarted, 1, ann()).await.unwrap();
+    assert!(restarted.broker.authenticator().keyless_issuers().is_empty());
+    assert_eq!(issuer.log_in(&empty, 1, ann()).await.unwrap_err().kind, ErrorKind::Unavailable);
+    assert_eq!(empty.broker.authenticator().keyless_issuers(), [issuer.url]);
 }
 
 #[tokio::test]

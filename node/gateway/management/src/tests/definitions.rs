@@ -127,3 +127,17 @@ async fn users_are_imported_in_every_form() {
     assert_eq!(node.call("short:pear", "GET queues/shop/q", "").await.1["type"], "quorum");
     assert_eq!(node.call(ROOT, "PUT users/new", json!({ "password": "pear" })).await.0, 400);
 }
+
+#[tokio::test]
+async fn an_exported_user_stays_local_without_its_password() {
+    let (old, new) = (node().await, node().await);
+    for (name, password) in [("ann", ""), ("ops", "long enough")] {
+        let user = json!({ "password": password, "tags": "administrator" });
+        assert_eq!(old.call(ROOT, &format!("PUT users/{name}"), user).await.0, 201);
+    }
+    let exported = old.call(ROOT, "GET definitions", "").await.1;
+    assert_eq!(new.call(ROOT, "POST definitions", &exported).await.0, 204);
+    let users = &new.call(ROOT, "GET definitions", "").await.1["users"];
+    assert_eq!([&users[0]["local"], &users[1]["local"]], [&Value::Null, &json!(true)]);
+    assert_eq!(users[1]["tags"], json!(["administrator"]));
+}

@@ -185,3 +185,17 @@ fn the_cache_keeps_all_current_policies_and_drops_replaced_ones() {
     assert!(Arc::ptr_eq(&first, &cache.get_or_compile(&current[0], &options).unwrap()));
     assert!(cache.queues.read().unwrap().len() < 10_000);
 }
+
+#[test]
+fn a_role_that_a_token_may_have_is_denied_but_not_allowed() {
+    let principal = json!({"AWS": "arn:aws:iam::000000000000:role/workers"});
+    for role in ["(deny only) workers", "(unknown roles)"] {
+        let roles = &[role.to_owned()];
+        let request = AccessRequest { roles, ..request(Action::Sqs(Sqs::SendMessage)) };
+        let decided = ["Allow", "Deny"].map(|effect| {
+            let policy = parse(&statement(&json!({"Effect": effect, "Principal": principal})));
+            policy.unwrap().evaluate(&request)
+        });
+        assert_eq!(decided, [None, Some(Effect::Deny)], "{role}");
+    }
+}

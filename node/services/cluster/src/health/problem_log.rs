@@ -96,6 +96,7 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::SlowLink
         | ProblemKind::Overloaded(_)
         | ProblemKind::NotEncrypted
+        | ProblemKind::IssuerKeysMissing
         | ProblemKind::IssuerFailing
         | ProblemKind::Leaving => (*kind, nodes.clone(), Vec::new()),
         // These problems are identified by their kind alone, because the set of affected shards may
@@ -111,6 +112,7 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::TooFewReplicas
         | ProblemKind::MoveBlocked
         | ProblemKind::TooFewShards
+        | ProblemKind::UsersInDoubt
         | ProblemKind::GraceEnded
         | ProblemKind::GracePeriod
         | ProblemKind::Moving
