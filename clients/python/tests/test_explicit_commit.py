@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import inspect
+import math
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -24,7 +25,7 @@ async def opened(client, name, **options):
     for _ in range(10):
         unit.produce(name, "x")
     await done(unit.key(name).commit())
-    consumer = client.consumer(name, name, **{"explicit_commit": True, **options})
+    consumer = client.consumer(name, **{"topics": name, "explicit_commit": True, **options})
     if isinstance(consumer, kontiki.Consumer):
         with consumer:
             yield consumer
@@ -162,3 +163,117 @@ def test_a_thread_commits_while_another_one_polls(client, name, offset):
         assert offset() == 1
         client.unit().produce(name, "later").commit()
         assert polling.result()[0].offset == 1
+
+
+def assigned(client, name, **options):
+    """Opens a consumer that is no member, so that others can commit for its group."""
+    return opened(client, name, topics=(), assign=[(name, 0)], **options)
+
+
+def move(client, name, offset):
+    client.unit().commit_offset(name, name, 0, offset, expected="any").commit()
+
+
+@in_loop
+async def test_a_start_is_stored_before_its_records_are_returned(aio, client, either, name, offset):
+    async with assigned(either, name, start="latest") as consumer:
+        consumer._commit_at = math.inf
+        assert await done(consumer.poll(0)) == []
+        client.unit().produce(name, "later").commit()
+        [record] = await done(consumer.poll())
+        client.unit().commit_offset(name, name, 0, record.offset + 1, expected=10).commit()
+    assert offset() == 11
+
+
+@pytest.mark.parametrize("stored", [3, 20])
+@in_loop
+async def test_a_start_replaces_no_commit_of_another_client(
+    aio, client, either, name, offset, stored, caplog
+):
+    async with assigned(either, name, start="latest") as consumer:
+        move(client, name, stored)
+        await done(consumer.poll(0))
+    assert offset() == stored and not caplog.text
+
+
+@in_loop
+async def test_a_start_loses_a_race_with_another_client(aio, client, name, offset, monkeypatch):
+    async def overtaken(keys):
+        found = await read(keys)
+        move(client, name, 20)
+        return found
+
+    async with assigned(aio, name, start="latest") as consumer:
+        read = consumer._membership.stored
+        monkeypatch.setattr(consumer._membership, "stored", overtaken)
+        await consumer.poll(0)
+    assert offset() == 20
+
+
+@pytest.mark.parametrize("open_consumer", [opened, assigned])
+@in_loop
+async def test_only_a_commit_leaves_an_offset_beyond_the_log(
+    aio, client, either, name, offset, open_consumer
+):
+    client.create_topic(name)
+    move(client, name, 20)
+    async with open_consumer(either, name, start="latest") as consumer:
+        while not consumer._fetcher.processed:
+            await done(consumer.poll(0.1))
+        consumer._commit_at = 0
+        client.unit().produce(name, "later").commit()
+        records = await done(consumer.poll())
+        assert offset() == 20
+        await done(consumer.commit(records))
+        assert offset() == 11
+
+
+@pytest.mark.parametrize("is_explicit", [True, False])
+@in_loop
+async def test_commits_notice_those_of_other_clients(
+    aio, client, either, name, offset, is_explicit
+):
+    async with assigned(either, name, explicit_commit=is_explicit, auto_commit=False) as consumer:
+        records = await done(consumer.poll())
+        for moved, processed, expected in [
+            (8, records[2], 8),
+            (8, {(name, 0): 5}, 5),
+            (8, {(name, 0): 5}, 5),
+            (0, records[4], 5),
+            (20, None, 20),
+        ]:
+            move(client, name, moved)
+            await done(consumer.commit(processed))
+            assert offset() == expected
+        consumer.seek(name, 0, 2)
+        await done(consumer.commit())
+        assert offset() == 2
+
+
+@in_loop
+async def test_no_commit_goes_behind_one_whose_outcome_is_unknown(
+    aio, either, name, offset, monkeypatch
+):
+    async def lossy(*arguments):
+        monkeypatch.undo()
+        await consumer._membership.commit(*arguments)
+        raise kontiki.UnknownOutcomeError("the response was lost")
+
+    async with opened(either, name) as consumer:
+        records = await done(consumer.poll())
+        monkeypatch.setattr(consumer._membership, "commit", lossy)
+        with pytest.raises(kontiki.UnknownOutcomeError):
+            await done(consumer.commit(records[8]))
+        await done(consumer.commit(records[2]))
+        assert offset() == 9
+
+
+@in_loop
+async def test_a_start_does_not_undo_a_commit_in_a_callback(aio, either, name, offset):
+    def on_assign(consumer, _):
+        return consumer.commit({(name, 0): 20})
+
+    async with opened(either, name, start="latest", on_assign=on_assign) as consumer:
+        while not consumer._fetcher.processed:
+            await done(consumer.poll(0.1))
+    assert offset() == 20

@@ -1,7 +1,6 @@
 """The positions of a consumer in its partitions, and the records that it has fetched ahead."""
 
 import functools
-import operator
 import threading
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -57,10 +56,15 @@ class Fetcher:
         self.processed: dict[Partition, int] = {}
         # The group's offsets, if they are known and the position has not moved since.
         self._committed: dict[Partition, int] = {}
+        # The offsets that were last read from the group, or sent to it, even without a response.
+        self._latest: dict[Partition, int] = {}
+        # The positions to which the consumer has moved, and to which a commit may follow it back.
+        self._rewinds: dict[Partition, int] = {}
         # The offset of the last record that the application has got.
         self.returned: dict[Partition, int] = {}
         # The offsets that `start="latest"` has meant, until their partitions have a commit.
         self.starts: dict[Partition, int] = {}
+        self.has_new_starts = False
         self.assigned: frozenset[Partition] = frozenset()
         self.paused: frozenset[Partition] = frozenset()
         self._seeks: dict[Partition, Target] = {}
@@ -95,6 +99,7 @@ class Fetcher:
             with self.lock:
                 self._discard(seeks)
                 self._move(offsets)
+                self._rewinds |= offsets
                 self.rewind([it for it in self.buffer if _key(it) in self.paused])
                 self._seeks = {k: to for k, to in self._seeks.items() if seeks.get(k) != to}
                 self.has_requests = bool(self._seeks)
@@ -111,20 +116,48 @@ class Fetcher:
             self._seeks |= {k: at for k, at in offsets.items() if self._seeks.get(k) == targets[k]}
         return offsets
 
-    def changes(self, offsets: Mapping[Partition, int], may_rewind: bool) -> dict[Partition, int]:
+    def changes(self, offsets: Mapping[Partition, int]) -> dict[Partition, int]:
         """Selects the offsets that are still to be stored."""
-        is_new = operator.ne if may_rewind else operator.gt
         with self.lock:
             return {
                 key: at
                 for key, at in offsets.items()
-                if key in self.assigned and is_new(at, self._committed.get(key, -1))
+                if key in self.assigned and at != self._committed.get(key)
             }
 
-    def begin_commit(self, keys: Iterable[Partition]) -> None:
+    def advances(self, offsets: Mapping[Partition, int]) -> dict[Partition, int]:
+        """Like `changes`, but moves the group back only where the consumer has moved."""
         with self.lock:
-            for key in keys:
+            return self.changes(
+                {
+                    key: at if self._follows_move(key, at) else max(at, self._latest.get(key, 0))
+                    for key, at in offsets.items()
+                }
+            )
+
+    def _follows_move(self, key: Partition, at: int) -> bool:
+        """Whether this is the target of a seek, or an offset that was reached since a move."""
+        is_reached = key in self._rewinds and self._rewinds[key] <= at <= self.processed[key]
+        return is_reached or self._seeks.get(key) == at
+
+    def observe(self, stored: Mapping[Partition, int | None]) -> None:
+        """Notes the group's current offsets. A start must not replace another client's commit."""
+        with self.lock:
+            for key, at in stored.items():
+                known = self._latest.pop(key, None)
+                self._committed.pop(key, None)
+                if at is not None:
+                    self._committed[key] = self._latest[key] = at
+                    if at != known or at >= self.starts.get(key, 0):
+                        self.starts.pop(key, None)
+
+    def begin_commit(self, offsets: Mapping[Partition, int]) -> None:
+        with self.lock:
+            for key, at in offsets.items():
                 self._committed.pop(key, None)  # Unknown if the commit fails.
+                self._latest[key] = at
+                if at <= self.processed.get(key, at):
+                    self._rewinds.pop(key, None)
 
     def end_commit(self, offsets: Mapping[Partition, int]) -> None:
         with self.lock:
@@ -153,7 +186,8 @@ class Fetcher:
             self.assigned = frozenset(offsets)
             self.paused &= self.assigned
             self._positions = {key: self._positions.get(key, offsets[key]) for key in offsets}
-            self._committed |= {key: at for key in added if (at := offsets[key]) is not None}
+            self._latest = {key: at for key, at in self._latest.items() if key in offsets}
+            self.observe({key: offsets[key] for key in added})
             self._seeks = {key: to for key, to in self._seeks.items() if key in offsets}
 
     def rewind(self, records: list[Fetched]) -> None:
@@ -170,7 +204,11 @@ class Fetcher:
         starts = await self._look_up({k: self._start for k in keys if self._positions[k] is None})
         with self.lock:
             self._move(starts)
-            self.starts |= starts if self._start == "latest" else {}
+            for key, at in starts.items():
+                if at < self._latest.get(key, 0):
+                    self._rewinds[key] = at  # The group's offset is beyond the log.
+                elif self._start == "latest":
+                    self.starts[key], self.has_new_starts = at, True
         request = pb.FetchRequest(max_wait_ms=int(wait * 1000))
         for topic, number in keys:
             offset = self._positions[topic, number] or 0
@@ -271,9 +309,9 @@ class Fetcher:
         # Committed too, so that the next owner does not start at a later "latest".
         self.processed.update(offsets)
 
-    def _forget(self, keys: Iterable[Partition]) -> None:
-        for key in keys:
-            for offsets in self.processed, self._committed, self.returned, self.starts:
+    def _forget(self, keys: Collection[Partition]) -> None:
+        for offsets in self.processed, self._committed, self._rewinds, self.returned, self.starts:
+            for key in keys:
                 offsets.pop(key, None)
 
     def _discard(self, keys: Collection[Partition]) -> None:

@@ -77,9 +77,6 @@ class _Inference(Progress):
         self._returned = taken.copy()
         return self._result
 
-    def automatic_offsets(self) -> dict[Partition, int]:
-        return self._fetcher.changes(self._fetcher.processed, may_rewind=True)
-
     def on_commit_of(self, offsets: Mapping[Partition, int], may_rewind: bool) -> None:
         processed = self._fetcher.processed
         for key, offset in offsets.items():
@@ -224,7 +221,7 @@ class TaskInference(_Inference):
         return task is reader or (is_child and is_alone)
 
     def _report_omission(self, reason: str) -> None:
-        if self._returned and not self.automatic_offsets():
+        if self._returned and not self._fetcher.changes(self._fetcher.processed):
             text = "a commit of group %r omits %d records, because %s: %s"
             logger.warning(text, self._fetcher.group, len(self._returned), reason, _ADVICE)
 

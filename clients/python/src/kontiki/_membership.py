@@ -14,10 +14,13 @@ from kontiki.errors import (
     from_proto,
 )
 from kontiki.messages import to_ms
+from kontiki.transactions import AsyncTransactionCalls
 from kontiki.unit import AsyncUnit
 from kontiki.v1 import groups_pb2 as pb
 
 Partition = tuple[str, int]
+# The offsets of a group; None in a partition without a commit.
+Stored = Mapping[Partition, int | None]
 
 _REJOIN_CODES = (
     _codes.GROUP_UNKNOWN_MEMBER,
@@ -103,7 +106,13 @@ class Membership:
             if revoked:
                 self._stream.send(pb.JoinGroupRequest(released=_encode(revoked)))
 
-    async def commit(self, incarnation: int, offsets: Mapping[Partition, int]) -> None:
+    async def stored(self, keys: Iterable[Partition]) -> Stored:
+        """Reads the offsets that other clients can change, which a member's are not."""
+        return {}
+
+    async def commit(
+        self, incarnation: int, offsets: Mapping[Partition, int], expected: Stored
+    ) -> None:
         """Commits offsets, and repeats that on a new call if the open one fails."""
         commit = [pb.GroupOffset(topic=t, partition=p, offset=o) for (t, p), o in offsets.items()]
         deadline = time.monotonic() + self._connection.timeout
@@ -232,12 +241,14 @@ class Membership:
 class FixedAssignment:
     """Replaces `Membership` if the application chooses the partitions. It only stores offsets."""
 
-    def __init__(
-        self, connection: BaseConnection, group: str, offsets: dict[Partition, int | None]
-    ) -> None:
+    def __init__(self, connection: BaseConnection, group: str) -> None:
         self._connection = connection
         self._group = group
-        self._offsets = offsets
+        self._offsets: dict[Partition, int | None] = {}
+
+    async def assign(self, keys: Iterable[Partition]) -> Stored:
+        self._offsets = dict(await self.stored(keys))
+        return self._offsets
 
     def version(self) -> int:
         return 1
@@ -254,10 +265,23 @@ class FixedAssignment:
     def release(self, in_use: Iterable[Partition]) -> None:
         pass
 
-    async def commit(self, incarnation: int, offsets: Mapping[Partition, int]) -> None:
+    async def stored(self, keys: Iterable[Partition]) -> Stored:
+        numbers: dict[str, set[int]] = {}
+        for topic, number in keys:
+            numbers.setdefault(topic, set()).add(number)
+        calls, offsets = AsyncTransactionCalls(self._connection), {}
+        for topic in numbers:
+            found = await calls.committed_offsets(self._group, topic, numbers[topic])
+            offsets.update({(topic, number): offset for number, offset in found.items()})
+        return offsets
+
+    async def commit(
+        self, incarnation: int, offsets: Mapping[Partition, int], expected: Stored
+    ) -> None:
+        """Commits offsets, unless one that is in `expected` has changed."""
         unit = AsyncUnit(self._connection)
-        for (topic, number), offset in offsets.items():
-            unit.commit_offset(self._group, topic, number, offset, expected="any")
+        for key, offset in offsets.items():
+            unit.commit_offset(self._group, *key, offset, expected=expected.get(key, "any"))
         await unit.commit()
 
     async def leave(self) -> None:

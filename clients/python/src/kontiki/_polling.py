@@ -12,14 +12,13 @@ from typing import Any
 from kontiki import _codes
 from kontiki._connection import BaseConnection, logger
 from kontiki._fetcher import Fetcher, Start, Target
-from kontiki._membership import FixedAssignment, Membership, Partition
+from kontiki._membership import FixedAssignment, Membership, Partition, Stored
 from kontiki._process import Owner
 from kontiki._progress import Progress
 from kontiki._runtime import Work
 from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import ClosedError, ConflictError, DeniedError, InvalidError, KontikiError
 from kontiki.messages import Record
-from kontiki.transactions import AsyncTransactionCalls
 
 Callback = Callable[[Any, list[Partition]], object]
 Processed = Record | Iterable[Record] | Mapping[Partition, int]
@@ -144,9 +143,12 @@ class BaseConsumer(ABC):
         for topic in it.topics:
             await connection.partition_count_async(topic)  # A misspelled topic would stay silent.
         if it.assign:
-            offsets = await self._committed_offsets()
-            self._membership = FixedAssignment(connection, it.group, offsets)
-            self._fetcher.assign(offsets)
+            for topic, number in it.assign:
+                count = await connection.partition_count_async(topic)
+                if number not in range(count):
+                    raise InvalidError(f"{topic!r} has partitions 0 to {count - 1}, not {number!r}")
+            self._membership = FixedAssignment(connection, it.group)
+            self._fetcher.assign(await self._membership.assign(it.assign))
             self._added = self._fetcher.assigned
         else:
             self._membership = Membership(
@@ -159,19 +161,6 @@ class BaseConsumer(ABC):
             )
         self._is_open = True
 
-    async def _committed_offsets(self) -> dict[Partition, int | None]:
-        numbers: dict[str, set[int]] = {}
-        for topic, number in self._options.assign:
-            count = await self._connection.partition_count_async(topic)
-            if number not in range(count):
-                raise InvalidError(f"{topic!r} has partitions 0 to {count - 1}, not {number!r}")
-            numbers.setdefault(topic, set()).add(number)
-        calls, offsets = AsyncTransactionCalls(self._connection), {}
-        for topic in numbers:
-            found = await calls.committed_offsets(self._options.group, topic, numbers[topic])
-            offsets.update({(topic, number): offset for number, offset in found.items()})
-        return offsets
-
     def _poll_buffer(self, max_records: int, caller: object = None) -> list[Record]:
         """Starts a poll. If it returns no records, `_poll_nodes` must continue it."""
         if self._is_closed:
@@ -182,7 +171,7 @@ class BaseConsumer(ABC):
             raise InvalidError("a rebalance callback runs within a poll, and cannot poll itself")
         with self._fetcher.lock:
             self._progress.on_poll(caller)
-        is_due = self._fetcher.has_requests or time.monotonic() >= self._commit_at
+        is_due = self._fetcher.has_requests or self._is_commit_due()
         return (
             self._take(max_records) if not is_due and self._membership.is_at(self._version) else []
         )
@@ -229,6 +218,9 @@ class BaseConsumer(ABC):
     def _is_over(self, deadline: float) -> bool:
         return self._stopped.is_set() or time.monotonic() >= deadline
 
+    def _is_commit_due(self) -> bool:
+        return self._fetcher.has_new_starts or time.monotonic() >= self._commit_at
+
     def _start_commit(self, processed: Processed | None) -> Work[None]:
         """Decides what a commit covers at the time of the call, which may precede its `await`."""
         self._check_usable()
@@ -241,17 +233,20 @@ class BaseConsumer(ABC):
                 self._check_assigned(named)
                 self._progress.on_commit_of(named, may_rewind)
             targets = fetcher.targets() if named is None else named
-            needed = list(fetcher.changes(fetcher.processed, True) if named is None else named)
+            needed = list(fetcher.changes(fetcher.processed) if named is None else named)
             incarnation = self._incarnation
 
         async def commit() -> None:
             offsets = await fetcher.resolve(targets)
+            if not may_rewind:
+                fetcher.observe(await self._membership.stored(offsets))
             if incarnation != self._incarnation:
                 message = "the member has lost its partitions: their records are read again"
                 raise ConflictError(message, _codes.GROUP_NOT_ASSIGNED)
             revoked = [key for key in needed if key not in fetcher.assigned]
-            # Tasks finish in any order, and a later record's commit has covered an earlier one.
-            await self._store(fetcher.changes(offsets, named is None or may_rewind))
+            owned = {key: at for key, at in offsets.items() if key in fetcher.assigned}
+            # Not conditional: that would make the offsets checkpoints, so the group never expires.
+            await self._store(owned if may_rewind else fetcher.advances(owned), expected={})
             self._check_assigned(revoked)
 
         return self._in_turn(commit)
@@ -265,17 +260,25 @@ class BaseConsumer(ABC):
                     _codes.GROUP_NOT_ASSIGNED,
                 )
 
-    async def _store(self, offsets: Mapping[Partition, int]) -> None:
+    async def _store(self, offsets: Mapping[Partition, int], expected: Stored) -> None:
         if offsets:
             self._fetcher.begin_commit(offsets)
-            await self._membership.commit(self._incarnation, offsets)
+            await self._membership.commit(self._incarnation, offsets, expected)
             self._fetcher.end_commit(offsets)
 
     async def _commit_automatically(self) -> None:
+        fetcher = self._fetcher
+
         async def commit() -> None:
-            if self._options.auto_commit:
-                await self._fetcher.apply_requests()
-                await self._store(self._progress.automatic_offsets())
+            if not self._options.auto_commit:
+                return
+            await fetcher.apply_requests()
+            if self._options.explicit_commit:
+                # Otherwise the next owner would start at a later "latest".
+                fetcher.observe(stored := await self._membership.stored(fetcher.starts))
+                await self._store(fetcher.advances(fetcher.starts), expected=stored)
+            else:
+                await self._store(fetcher.changes(fetcher.processed), expected={})
 
         try:
             # Even without `auto_commit`, so that a rebalance waits for the commits in progress.
@@ -284,11 +287,11 @@ class BaseConsumer(ABC):
             if isinstance(error, DeniedError | InvalidError):
                 raise
             logger.warning("failed to commit, so records may be read again: %s", error)
-        self._commit_at = time.monotonic() + _COMMIT_SECONDS
+        self._commit_at, fetcher.has_new_starts = time.monotonic() + _COMMIT_SECONDS, False
 
     async def _maintain(self) -> None:
         """Commits when that is due, and applies a changed assignment, seeks and pauses."""
-        if time.monotonic() >= self._commit_at and self._membership.version() == self._version:
+        if self._is_commit_due() and self._membership.version() == self._version:
             await self._commit_automatically()
         while (version := self._membership.version()) != self._version:
             await self._rebalance(*self._membership.assignment())

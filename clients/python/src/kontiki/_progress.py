@@ -19,10 +19,6 @@ class Progress:
             self._fetcher.processed[record.topic, record.partition] = next_offset
         return [record for record, _ in taken]
 
-    def automatic_offsets(self) -> dict[Partition, int]:
-        """The offsets that `auto_commit` stores. The next owner would start at a later "latest"."""
-        return self._fetcher.starts.copy()
-
     def on_enter(self) -> None:
         """A synchronous block begins."""
 
