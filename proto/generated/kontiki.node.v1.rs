@@ -642,6 +642,9 @@ pub struct StatusResponse {
     /// The resources of which the node is short. Not set by older releases.
     #[prost(message, repeated, tag = "16")]
     pub shortages: ::prost::alloc::vec::Vec<status_response::Shortage>,
+    /// The token issuers of which the node has no signing key. Not set by older releases.
+    #[prost(string, repeated, tag = "17")]
+    pub keyless_issuers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {
@@ -1005,6 +1008,11 @@ pub struct ActivityPart {
     pub has_transactions: bool,
     #[prost(message, repeated, tag = "10")]
     pub discards: ::prost::alloc::vec::Vec<activity_part::Discard>,
+    #[prost(message, repeated, tag = "11")]
+    pub readers: ::prost::alloc::vec::Vec<activity_part::Reader>,
+    /// Whether the report includes `readers`. Those of earlier releases do not.
+    #[prost(bool, tag = "12")]
+    pub has_readers: bool,
 }
 /// Nested message and enum types in `ActivityPart`.
 pub mod activity_part {
@@ -1045,6 +1053,17 @@ pub mod activity_part {
         /// The offset after the last record that retention has deleted. Not set by earlier releases.
         #[prost(uint64, tag = "8")]
         pub expired_to: u64,
+        /// When `expired_to` last advanced, in milliseconds since 1970; 0 if that is unknown.
+        #[prost(int64, tag = "9")]
+        pub expired_ms: i64,
+        /// The expired tombstones that compaction has removed last: their number, the offset after the
+        /// last one, and the time in milliseconds since 1970.
+        #[prost(uint64, tag = "10")]
+        pub tombstones: u64,
+        #[prost(uint64, tag = "11")]
+        pub tombstones_end: u64,
+        #[prost(int64, tag = "12")]
+        pub tombstones_ms: i64,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Queue {
@@ -1178,6 +1197,27 @@ pub mod activity_part {
         /// Whether the group has members, and none of them subscribes to the topic.
         #[prost(bool, tag = "5")]
         pub is_former: bool,
+        /// The time of each of `offsets`, in milliseconds since 1970. Not set by earlier releases.
+        #[prost(int64, repeated, tag = "6")]
+        pub committed_ms: ::prost::alloc::vec::Vec<i64>,
+    }
+    /// An open client connection that has fetched records or used a group.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Reader {
+        /// The protocol, and the name that the client gives itself.
+        #[prost(string, tag = "1")]
+        pub client: ::prost::alloc::string::String,
+        /// The groups that it has joined or committed for.
+        #[prost(string, repeated, tag = "2")]
+        pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// Those of `groups` for which it has committed without being a member.
+        #[prost(string, repeated, tag = "3")]
+        pub standalone_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// The ids of the partitions that it has read, and its next offset in each.
+        #[prost(uint64, repeated, tag = "4")]
+        pub partitions: ::prost::alloc::vec::Vec<u64>,
+        #[prost(uint64, repeated, tag = "5")]
+        pub offsets: ::prost::alloc::vec::Vec<u64>,
     }
     /// Lag of a durable subscription in the partitions that the node leads.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
