@@ -47,6 +47,8 @@ pub(crate) struct Expression {
     pub(crate) search_at: Option<usize>,
     /// Whether the expression uses the variable `body`.
     pub(crate) reads_body: bool,
+    /// Whether the expression calls `has`.
+    pub(crate) tests_fields: bool,
 }
 
 impl Expression {
@@ -63,6 +65,7 @@ impl Expression {
             slots: 0,
             search_at: Some(0),
             reads_body: false,
+            tests_fields: false,
         })
     }
 

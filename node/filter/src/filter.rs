@@ -177,6 +177,21 @@ impl Filter {
         Evaluation { matches, steps: budget.spent().saturating_add(parsed) }
     }
 
+    /// Like [`evaluate_with_cost`](Self::evaluate_with_cost), for a subscription or binding, which
+    /// reports an error as a lost message. A body that is not JSON simply does not match if no
+    /// filter could do better: it is empty, as in a tombstone; the filter is a policy, as in SNS;
+    /// or it is plain text, and the expression tests for fields with `has()`.
+    #[must_use]
+    pub fn route(&self, message: &Message<'_>) -> Evaluation {
+        let evaluation = self.evaluate_with_cost(message);
+        let is_unmatched = matches!(evaluation.matches, Err(EvaluationError::BodyNotJson { .. }))
+            && match &self.compiled.program {
+                Program::Cel(it) => message.is_empty() || it.tests_fields && message.is_text(),
+                Program::Policy(..) => true,
+            };
+        if is_unmatched { Evaluation { matches: Ok(false), ..evaluation } } else { evaluation }
+    }
+
     /// Returns the source text of the filter.
     #[must_use]
     pub fn text(&self) -> &str {

@@ -159,6 +159,16 @@ impl<'a> Message<'a> {
         found
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.body.is_empty()
+    }
+
+    /// Whether the body is plain text: neither malformed JSON, nor binary, such as Avro.
+    pub(crate) fn is_text(&self) -> bool {
+        !matches!(self.body.trim_ascii_start().first(), Some(b'{' | b'[' | 0))
+            && std::str::from_utf8(self.body).is_ok()
+    }
+
     pub(crate) fn headers(&self) -> &dyn Headers {
         self.headers
     }

@@ -20,6 +20,7 @@ pub(crate) fn compile(text: &str) -> Result<Expression, FilterError> {
         fold_depth: 0,
         search_at: None,
         reads_body: false,
+        tests_fields: false,
     };
     let root = compiler.node(tree)?;
     Ok(Expression {
@@ -27,6 +28,7 @@ pub(crate) fn compile(text: &str) -> Result<Expression, FilterError> {
         slots: compiler.slots,
         search_at: compiler.search_at,
         reads_body: compiler.reads_body,
+        tests_fields: compiler.tests_fields,
     })
 }
 
@@ -40,6 +42,7 @@ struct Compiler<'t> {
     fold_depth: usize,
     search_at: Option<usize>,
     reads_body: bool,
+    tests_fields: bool,
 }
 
 impl<'t> Compiler<'t> {
@@ -174,6 +177,7 @@ impl<'t> Compiler<'t> {
 
     fn has(&mut self, at: usize, arguments: Vec<SyntaxTree<'t>>) -> Result<Node, FilterError> {
         if let Node::Select(operand, field) = self.nodes(arguments).map(single_node)? {
+            self.tests_fields = true;
             return Ok(Node::Has(operand, field));
         }
         Err(self.error_at(at, "has() requires a field, as in has(body.name)".to_owned()))

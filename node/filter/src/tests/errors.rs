@@ -104,3 +104,26 @@ fn policy_errors_include_the_json_path() {
         "invalid policy at $.a: nested keys are not supported for headers: expected a list of rules"
     );
 }
+
+#[test]
+fn routing_fails_only_on_bodies_that_another_filter_or_producer_would_fix() {
+    use crate::{Filter, Message, Meta, Scope};
+    let cel = |text| Filter::cel(text).unwrap();
+    let bodies: [&[u8]; 5] = [b"", b"plain text", b" {\"n\": ", b"\0\0\0\0\x01\x02", b"\xff"];
+    for (filter, expected) in [
+        (cel("body.n > 1"), [false, true, true, true, true]),
+        (cel("has(body.n) && body.n > 1"), [false, false, true, true, true]),
+        (cel("!has(body.n)"), [false, false, true, true, true]),
+        (Filter::policy(r#"{"n": [{"exists": false}]}"#, Scope::Body).unwrap(), [false; 5]),
+        (cel("headers.missing == 'a'"), [true; 5]),
+    ] {
+        let fails = bodies.map(|body| {
+            let message = Message::new(&[("a", "b")], None, body, Meta::default());
+            assert!(filter.evaluate(&message).is_err(), "a scan reports the body");
+            let matches = filter.route(&message).matches;
+            assert_ne!(matches, Ok(true), "{filter}");
+            matches.is_err()
+        });
+        assert_eq!(fails, expected, "{filter}");
+    }
+}
