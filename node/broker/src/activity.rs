@@ -6,6 +6,7 @@
 //! * `local`: one node's report
 //! * `missed`: the records that retention deletes before groups have read them
 //! * `progress`: for how long groups have not advanced
+//! * `readers`: how far the clients of groups have fetched
 //! * `sample`: the reports of all nodes at one point in time
 //! * `sampler`: takes samples, but only while clients request statistics
 //! * `shares`: the lag of share groups
@@ -19,6 +20,7 @@ pub mod history;
 mod local;
 mod missed;
 mod progress;
+mod readers;
 mod sample;
 mod sampler;
 mod shares;
@@ -35,6 +37,7 @@ use tokio::time::Instant;
 
 pub use self::groups::{GroupActivity, TopicLag};
 pub(crate) use self::local::stream_report;
+pub(crate) use self::readers::LocalReaders;
 use self::sample::Sample;
 pub(crate) use self::sampler::Sampler;
 use crate::services::Services;
@@ -270,7 +273,7 @@ fn discards(services: &Services, sample: &Sample) -> BTreeMap<(Reason, String), 
         Reason::SubscriptionMissed | Reason::SubscriptionFilter => {
             catalog.read(|it| it.subscription_named(name).is_some())
         }
-        Reason::GroupMissed | Reason::FeedSkipped => false,
+        Reason::GroupMissed | Reason::FeedSkipped | Reason::QueueDeleted => false,
     });
     all
 }

@@ -204,6 +204,7 @@ impl Broker {
             schemas,
             sampler: Sampler::default(),
             clients: Default::default(),
+            readers: Default::default(),
             findings: Default::default(),
         });
         services.node.attach(Arc::downgrade(&services) as _);

@@ -21,7 +21,7 @@ use kontiki_transactions::Transactions;
 use kontiki_transactions::feeds::Feeds;
 use tokio::time::Instant;
 
-use crate::activity::Sampler;
+use crate::activity::{LocalReaders, Sampler};
 use crate::connections::ConnectionRegistry;
 use crate::diagnosis::{LatestFindings, RecentClients};
 
@@ -43,6 +43,7 @@ pub(crate) struct Services {
     pub(crate) backups: Backups,
     pub(crate) sampler: Sampler,
     pub(crate) clients: RecentClients,
+    pub(crate) readers: LocalReaders,
     pub(crate) findings: LatestFindings,
 }
 

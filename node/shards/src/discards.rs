@@ -21,9 +21,9 @@ const OBJECTS_MAX: usize = 256;
 /// The reason why a message has not reached a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// Retention deleted records above a group's committed offset.
+    /// Retention deleted records, or compaction tombstones, that a group still awaited.
     GroupMissed,
-    /// Retention deleted records above a durable subscription's position.
+    /// The same for a durable subscription.
     SubscriptionMissed,
     /// A fetch or an ephemeral subscription asked a topic for records that retention had deleted.
     Overtaken,
@@ -37,11 +37,13 @@ pub enum Reason {
     FeedSkipped,
     /// A full queue refused messages.
     QueueFull,
+    /// The queue of an SNS subscription without dead letters does not exist.
+    QueueDeleted,
 }
 
 impl Reason {
     /// All reasons.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::GroupMissed,
         Self::SubscriptionMissed,
         Self::Overtaken,
@@ -50,6 +52,7 @@ impl Reason {
         Self::PolicyDenied,
         Self::FeedSkipped,
         Self::QueueFull,
+        Self::QueueDeleted,
     ];
 
     /// Returns the name in metrics, and in reports between nodes.
@@ -64,6 +67,7 @@ impl Reason {
             Self::PolicyDenied => "policy_denied",
             Self::FeedSkipped => "feed_skipped",
             Self::QueueFull => "queue_full",
+            Self::QueueDeleted => "queue_deleted",
         }
     }
 

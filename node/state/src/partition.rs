@@ -32,12 +32,13 @@ pub use self::command::{
     Append, Command, CommitPosition, EraseRecords, OriginRow, POSITIONS_MAX, PositionKey,
 };
 pub use self::compaction::{
-    BatchChange, CHANGES_MAX, CompactionState, Replacement, SWEEPS_KEPT, SweepEnd,
+    BatchChange, CHANGES_MAX, CompactionState, RemovedTombstones, Replacement, SWEEPS_KEPT,
+    SweepEnd,
 };
 pub use self::hooks::QueueHooks;
 pub use self::kind::PartitionKind;
 pub use self::machine::{DELETION_MARKER_TTL_MS, Partitions};
-pub use self::position::Position;
+pub use self::position::{ExpiredRange, Position};
 pub use self::reply::{BatchAppendReply, Reply, TrimReply};
 pub use self::retention::decode as decode_batch;
 pub use self::sequence::{ProducerBatch, ProducerState, WINDOW_BATCHES};

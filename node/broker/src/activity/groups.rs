@@ -16,8 +16,9 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use super::Throughput;
-use super::missed::Gap;
+use super::missed::{Position, Reading};
 use super::progress::{self, Delay, GroupProgress, Observation};
+use super::readers::Readers;
 use super::sample::Sample;
 use crate::services::Services;
 
@@ -137,6 +138,7 @@ pub(super) fn from_sample(
     sample: &Sample,
     flows: &HashMap<u64, Throughput>,
 ) -> Vec<GroupActivity> {
+    let readers = readers(services, sample);
     let mut progress = services.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
     progress.begin(sample.at);
     let activity = |report: &Group| {
@@ -144,7 +146,8 @@ pub(super) fn from_sample(
             let lag = |one| {
                 let lag = topic_lag(catalog, sample, flows, (report, one), &mut progress)?;
                 let topic = catalog.topic_named(&lag.topic)?;
-                let missed = observe_missed(sample, topic, (report, one), &mut progress);
+                let missed =
+                    observe_missed(sample, readers.as_ref(), topic, (report, one), &mut progress);
                 Some(TopicLag { missed, ..lag })
             };
             report.topics.iter().filter_map(lag).collect()
@@ -171,23 +174,58 @@ pub(super) fn from_sample(
     groups
 }
 
-/// Returns the records that retention has deleted above a group's committed offsets in a topic.
+/// Returns the partition ids and a group's positions in a topic, as if it were stopped. Omits the
+/// partitions whose leaders have not reported.
+fn positions(sample: &Sample, topic: &Topic, report: &GroupTopic) -> Vec<(u64, Position)> {
+    let position = |(at, (&partition, &offset)): (usize, (&u32, &u64))| {
+        let id = topic.partitions.get(partition as usize)?.partition.0;
+        let committed = (offset, report.committed_ms.get(at).copied().unwrap_or(0));
+        let committed = report.uncommitted.binary_search(&partition).is_err().then_some(committed);
+        let (expired, log_end) = (sample.expired(id), sample.range(id)?.1);
+        Some((id, Position { partition, committed, reading: Reading::Stopped, expired, log_end }))
+    };
+    report.partitions.iter().zip(&report.offsets).enumerate().filter_map(position).collect()
+}
+
+/// Returns the clients in a sample; `None` if some may be missing.
+fn readers<'a>(services: &Services, sample: &'a Sample) -> Option<Readers<'a>> {
+    let mut readers = sample.has_all_readers(services).then(|| Readers::new(sample.readers()))?;
+    for group in sample.groups().filter(|group| group.members > 0) {
+        for report in group.topics.iter().filter(|report| !report.is_former) {
+            let found = services.node.catalog.read(|catalog| {
+                catalog.topic_named(&report.topic).map(|topic| positions(sample, topic, report))
+            });
+            for (id, position) in found.into_iter().flatten() {
+                if position.expired.end > 0 && position.is_up_to_date() {
+                    readers.up_to_date.entry(id).or_default().push(&group.group);
+                }
+            }
+        }
+    }
+    Some(readers)
+}
+
+/// Returns the records of a topic that have expired while a group awaited them.
 fn observe_missed(
     sample: &Sample,
+    readers: Option<&Readers<'_>>,
     topic: &Topic,
     (group, report): (&Group, &GroupTopic),
     progress: &mut GroupProgress,
 ) -> u64 {
-    let gap = |(&partition, &offset): (&u32, &u64)| {
-        let end = sample.expired_to(topic.partitions.get(partition as usize)?.partition.0);
-        let offset = report.uncommitted.binary_search(&partition).is_err().then_some(offset);
-        offset.is_none_or(|it| it < end).then_some(Gap { partition, offset, end })
+    let is_running = group.members > 0 || readers.is_some_and(|it| it.is_standalone(&group.group));
+    let with_reading = |(id, position): (u64, Position)| {
+        if !is_running || position.is_up_to_date() {
+            return position;
+        }
+        let running = |it: &Readers<'_>| Reading::Running(it.next_offset(&group.group, id));
+        Position { reading: readers.map_or(Reading::Unknown, running), ..position }
     };
-    let gaps: Vec<_> = report.partitions.iter().zip(&report.offsets).filter_map(gap).collect();
+    let positions = Vec::from_iter(positions(sample, topic, report).into_iter().map(with_reading));
     let key = (group.group.clone(), topic.topic.0);
     // The subscriptions of joining members may not be known yet.
     let is_former = (group.members > 0 && !group.is_rebalancing).then_some(report.is_former);
-    progress.missed.observe(key, sample.at, is_former, &gaps)
+    progress.missed.observe(key, sample.at, is_former, &positions)
 }
 
 /// Returns `None` if the topic was deleted after the report.

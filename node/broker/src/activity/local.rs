@@ -26,6 +26,8 @@ use crate::services::Services;
 const PAGE_SIZE: usize = 250;
 /// Number of topics per chunk of an activity report.
 const TOPICS_PER_PART: usize = 1_000;
+/// Number of client connections per chunk. Each can read thousands of partitions.
+const READERS_PER_PART: usize = 32;
 /// Number of chunks of an activity report that are buffered for the receiver.
 const BUFFERED_PARTS: usize = 4;
 
@@ -69,15 +71,18 @@ async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) ->
         oldest_ms: lag.oldest_ms.unwrap_or(0),
     });
     let (subscriptions, attached) = (lag.collect(), services.log.attached());
-    let traffic = traffic(services);
+    let (traffic, readers) = (traffic(services), super::readers::report(services));
     let has_transactions = services.node.led_shards().iter().any(|shard| {
         let (view, space) = shard.view();
         transaction_rows::totals(view.as_ref(), space).is_ok_and(|totals| totals.unfinished > 0)
     });
     let first = ActivityPart { subscriptions, attached, has_transactions, ..Default::default() };
-    parts.send(ActivityPart { busy_us: busy_us(started), ..first }).await?;
+    parts.send(ActivityPart { busy_us: busy_us(started), has_readers: true, ..first }).await?;
     for chunk in Vec::from_iter(discards).chunks(TOPICS_PER_PART) {
         parts.send(ActivityPart { discards: chunk.to_vec(), ..ActivityPart::default() }).await?;
+    }
+    for chunk in readers.chunks(READERS_PER_PART) {
+        parts.send(ActivityPart { readers: chunk.to_vec(), ..ActivityPart::default() }).await?;
     }
     for chunk in traffic.chunks(TOPICS_PER_PART) {
         parts.send(ActivityPart { traffic: chunk.to_vec(), ..ActivityPart::default() }).await?;
@@ -140,6 +145,10 @@ fn group_report(stored: StoredPositions) -> Group {
         is_former: !subscribed.is_empty() && !subscribed.contains(&same[0].topic),
         partitions: same.iter().map(|one| one.partition).collect(),
         offsets: same.iter().map(|one| one.committed.as_ref().map_or(0, |it| it.offset)).collect(),
+        committed_ms: same
+            .iter()
+            .map(|one| one.committed.as_ref().map_or(0, |it| it.committed_ms))
+            .collect(),
         uncommitted: same
             .iter()
             .filter(|it| it.committed.is_none())
@@ -195,6 +204,7 @@ fn read_page(
         let end_offset = Some(state.log_end_offset.0);
         let (topic, records, bytes) = (state.topic.0, state.records(), state.bytes);
         let is_sparse = rows::dense_from(state) > state.log_start_offset;
+        let tombstones = state.removed_tombstones();
         partitions.push(Partition {
             topic,
             records,
@@ -204,6 +214,10 @@ fn read_page(
             end_offset,
             is_sparse,
             expired_to: state.expired_to,
+            expired_ms: state.expired_ms,
+            tombstones: tombstones.count,
+            tombstones_end: tombstones.end,
+            tombstones_ms: tombstones.time_ms,
         });
     }
     Ok((partitions, last))

@@ -1,34 +1,133 @@
-//! Follows the records that retention deletes above the committed offsets of groups. A group's
-//! shard does not know where the logs begin, so only a sample can tell.
+//! Follows the records that retention deletes while groups still await them. A group's shard does
+//! not know where the logs begin, so only a sample can tell.
 //!
-//! Memory: about 150 bytes for each affected topic of a group, and 30 for each such partition.
+//! A running group awaits the records that its clients have not fetched. A stopped one awaits those
+//! from its committed offset on or, without one, those that have arrived since it stopped.
+//!
+//! Memory: about 150 bytes for each affected topic of a group, and 100 for each such partition.
 
 use std::collections::{BTreeMap, HashMap};
-use std::ops::Range;
+use std::time::Duration;
 
 use kontiki_shards::discards::RECENT;
+use kontiki_state::partition::RemovedTombstones;
 use tokio::time::Instant;
+
+/// A running group must stay behind for this long. The reports of a sample are not simultaneous,
+/// and a client needs time to reconnect.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+
+/// The records that a partition has lost to its retention settings.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Expired {
+    /// The offset after the last record that retention has deleted.
+    pub(super) end: u64,
+    /// The time of that deletion, in milliseconds since 1970; 0 if it is unknown.
+    pub(super) time_ms: i64,
+    pub(super) tombstones: RemovedTombstones,
+}
+
+/// Whether a group has clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reading {
+    Stopped,
+    /// With the offset up to which they have fetched, if they have.
+    Running(Option<u64>),
+    /// It has clients, but a node has not reported their fetches.
+    Unknown,
+}
+
+/// A group in one partition, in one sample.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Position {
+    pub(super) partition: u32,
+    /// The committed offset, and its time in milliseconds since 1970.
+    pub(super) committed: Option<(u64, i64)>,
+    pub(super) reading: Reading,
+    pub(super) expired: Expired,
+    pub(super) log_end: u64,
+}
+
+impl Position {
+    /// Whether the group has committed all that has expired.
+    pub(super) fn is_up_to_date(&self) -> bool {
+        let end = self.expired.end.max(self.expired.tombstones.end);
+        self.committed.is_some_and(|(offset, _)| offset >= end)
+    }
+}
+
+/// A partition in which a group is not up to date.
+#[derive(Debug, Default)]
+struct Gap {
+    committed: Option<u64>,
+    /// The highest offset that the running clients were seen at.
+    fetched: Option<u64>,
+    /// The log end when a group without an offset was first seen stopped.
+    stopped_at: Option<u64>,
+    /// The records and tombstones below these offsets are counted, or were no loss.
+    records_to: u64,
+    tombstones_to: u64,
+    behind_since: Option<Instant>,
+    has_missed: bool,
+}
+
+impl Gap {
+    /// Returns the first offset that the group awaits, if that is known.
+    fn awaited_from(&mut self, seen: &Position) -> Option<u64> {
+        let committed = seen.committed.map(|(offset, _)| offset);
+        match seen.reading {
+            Reading::Stopped => {
+                self.fetched = None;
+                committed.or(Some(*self.stopped_at.get_or_insert(seen.log_end)))
+            }
+            Reading::Running(fetched) => {
+                (self.fetched, self.stopped_at) = (self.fetched.max(fetched), None);
+                committed.max(self.fetched)
+            }
+            Reading::Unknown => None,
+        }
+    }
+
+    /// Returns the number of newly missed records.
+    fn observe(&mut self, seen: &Position, at: Instant) -> u64 {
+        let (from, expired) = (self.awaited_from(seen), seen.expired);
+        if let Some((offset, committed_ms)) = seen.committed {
+            // Nobody awaited the records that were gone when an offset was set below them. A client
+            // that has yet to fetch them may only be repeating its commit.
+            let is_reset = self.committed.replace(offset).is_none_or(|before| offset < before)
+                && (1..committed_ms).contains(&expired.time_ms)
+                && self.fetched.is_none_or(|fetched| fetched >= expired.end);
+            self.records_to = self.records_to.max(if is_reset { expired.end } else { 0 });
+        }
+        let Some(from) = from else { return 0 };
+        let records = expired.end.saturating_sub(from.max(self.records_to));
+        let is_new = expired.tombstones.end > self.tombstones_to.max(expired.end);
+        let committed = seen.committed.filter(|_| is_new);
+        let tombstones = committed.map_or(0, |(_, ms)| expired.tombstones.missed_by(from, ms));
+        if records + tombstones == 0 {
+            self.behind_since = None;
+            return 0;
+        }
+        let behind = at - *self.behind_since.get_or_insert(at);
+        if seen.reading != Reading::Stopped && behind < SETTLE_TIME {
+            return 0;
+        }
+        (self.records_to, self.tombstones_to) = (expired.end, expired.tombstones.end);
+        (self.behind_since, self.has_missed) = (None, true);
+        records + tombstones
+    }
+}
 
 #[derive(Debug)]
 struct Entry {
-    /// The time of the last sample with an offset below the deleted records' end, or without one.
+    /// The time of the last sample with a gap.
     seen_at: Instant,
     /// The time at which `count` last grew.
     grown_at: Instant,
     count: u64,
-    /// For each partition, the offsets from its first sample to the end of those in `count`.
-    counted: BTreeMap<u32, Range<u64>>,
+    gaps: BTreeMap<u32, Gap>,
     /// Whether the group's last members did not subscribe to the topic.
     is_former: bool,
-}
-
-/// A partition in which a group has no offset, or one below the end of the deleted records.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Gap {
-    pub(super) partition: u32,
-    /// Without an offset, the records that were deleted before the first sample are no loss.
-    pub(super) offset: Option<u64>,
-    pub(super) end: u64,
 }
 
 /// The groups that have missed records.
@@ -41,31 +140,37 @@ pub(super) struct MissedRecords {
 }
 
 impl MissedRecords {
-    /// Observes a group's gaps in one topic. `is_former` is `None` for a group without members.
-    /// Returns the number of missed records, or 0 once they need no attention.
+    /// Observes a group in the reported partitions of one topic. `is_former` is `None` for a group
+    /// without members. Returns the number of missed records, or 0 once they need no attention.
     pub(super) fn observe(
         &mut self,
         key: (String, u64),
         at: Instant,
         is_former: Option<bool>,
-        gaps: &[Gap],
+        positions: &[Position],
     ) -> u64 {
-        if gaps.is_empty() && is_former != Some(true) && !self.entries.contains_key(&key) {
+        let has_gaps = !positions.iter().all(Position::is_up_to_date);
+        if !has_gaps && is_former != Some(true) && !self.entries.contains_key(&key) {
             return 0;
         }
-        let counted = BTreeMap::new();
-        let fresh = Entry { seen_at: at, grown_at: at, count: 0, counted, is_former: false };
+        let gaps = BTreeMap::new();
+        let fresh = Entry { seen_at: at, grown_at: at, count: 0, gaps, is_former: false };
         let (entry, mut new, mut is_open) = (self.entries.entry(key).or_insert(fresh), 0, false);
         entry.is_former = is_former.unwrap_or(entry.is_former);
-        if entry.is_former || !gaps.is_empty() {
+        if entry.is_former || has_gaps {
             entry.seen_at = at;
         }
-        for Gap { partition, offset, end } in gaps {
-            let first = offset.unwrap_or(*end);
-            let counted = entry.counted.entry(*partition).or_insert(first..first);
-            new += end.saturating_sub(counted.end.max(offset.unwrap_or(0)));
-            counted.end = counted.end.max(*end);
-            is_open |= offset.unwrap_or(counted.start) < *end;
+        for position in positions {
+            if position.is_up_to_date() {
+                entry.gaps.remove(&position.partition);
+                continue;
+            }
+            let gap = entry.gaps.entry(position.partition).or_default();
+            new += gap.observe(position, at);
+            if entry.is_former {
+                (gap.records_to, gap.has_missed) = (position.expired.end, false);
+            }
+            is_open |= gap.has_missed;
         }
         if entry.is_former {
             return 0;
@@ -86,55 +191,4 @@ impl MissedRecords {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const EMPTY: Option<bool> = None;
-    const READS: Option<bool> = Some(false);
-    const HAS_LEFT: Option<bool> = Some(true);
-
-    /// The committed offset, and the end of the expired records.
-    type Seen = Option<(Option<u64>, u64)>;
-
-    /// Returns a function that observes one partition, and returns the new and all missed records.
-    fn observer() -> impl FnMut(u32, Option<bool>, Seen) -> (u64, u64) {
-        let (mut all, start) = (MissedRecords::default(), Instant::now());
-        move |periods, is_former, gap| {
-            let gaps = Vec::from_iter(gap.map(|(offset, end)| Gap { partition: 0, offset, end }));
-            let at = start + RECENT * periods;
-            all.forget_old(at);
-            let total = all.observe((String::new(), 1), at, is_former, &gaps);
-            (std::mem::take(&mut all.unreported), total)
-        }
-    }
-
-    #[test]
-    fn each_record_counts_once_and_only_a_stopped_group_keeps_its_finding() {
-        let mut observe = observer();
-        assert_eq!(observe(0, EMPTY, Some((Some(1), 11))), (10, 10));
-        assert_eq!(observe(1, EMPTY, Some((Some(1), 11))), (0, 10));
-        assert_eq!(observe(1, READS, Some((Some(1), 11))), (0, 0));
-        assert_eq!(observe(2, READS, Some((Some(5), 15))), (4, 14));
-        assert_eq!(observe(2, READS, None), (0, 14));
-        assert_eq!(observe(3, EMPTY, None), (0, 0));
-        assert_eq!(observe(4, EMPTY, Some((Some(20), 22))), (2, 2));
-    }
-
-    #[test]
-    fn without_an_offset_only_later_deletions_count() {
-        let mut observe = observer();
-        assert_eq!(observe(0, EMPTY, Some((None, 50))), (0, 0));
-        assert_eq!(observe(1, EMPTY, Some((None, 57))), (7, 7));
-        assert_eq!(observe(2, EMPTY, Some((None, 57))), (0, 7));
-    }
-
-    #[test]
-    fn a_group_that_restarts_misses_nothing_in_a_topic_that_it_has_left() {
-        let mut observe = observer();
-        assert_eq!(observe(0, HAS_LEFT, None), (0, 0));
-        for period in 1..5 {
-            assert_eq!(observe(period, EMPTY, Some((Some(1), 10 * u64::from(period)))), (0, 0));
-        }
-        assert_eq!(observe(5, READS, Some((Some(1), 45))), (5, 5));
-    }
-}
+mod tests;

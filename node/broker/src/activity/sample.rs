@@ -7,17 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_proto::node::activity_part::{Discard, Group, Partition, Queue};
+use kontiki_proto::node::activity_part::{Discard, Group, Partition, Queue, Reader};
 use kontiki_proto::node::{ActivityPart, ActivityRequest};
 use kontiki_queues::{BreakerState, Outcomes};
 use kontiki_shards::NameFilter;
 use kontiki_shards::discards::Reason;
 use kontiki_state::catalog::NodeState;
+use kontiki_state::partition::RemovedTombstones;
 use kontiki_storage::id::NodeId;
 use kontiki_transactions::inspection::Oldest;
 use tokio::time::Instant;
 
 pub(super) use self::change::Change;
+use super::missed::Expired;
 use super::{QueueStats, Throughput, groups, stream_report};
 use crate::services::Services;
 
@@ -42,8 +44,10 @@ struct NodeReport {
     ranges: HashMap<u64, (u64, u64)>,
     /// Ids of the partitions in which not every offset has a record.
     sparse: HashSet<u64>,
-    /// The offset after the last record that retention has deleted, by partition id.
-    expired_to: HashMap<u64, u64>,
+    /// The partitions in which something has expired, by id.
+    expired: HashMap<u64, Expired>,
+    readers: Vec<Reader>,
+    has_readers: bool,
     discards: Vec<Discard>,
     groups: Vec<Group>,
     /// Shards whose groups are all in `groups`.
@@ -73,7 +77,12 @@ impl NodeReport {
             self.traffic.insert(one.topic, counts);
         }
         for one in part.partitions {
-            self.expired_to.extend((one.expired_to > 0).then_some((one.id, one.expired_to)));
+            if one.expired_to > 0 || one.tombstones > 0 {
+                let (count, end, time_ms) = (one.tombstones, one.tombstones_end, one.tombstones_ms);
+                let tombstones = RemovedTombstones { count, end, time_ms };
+                let expired = Expired { end: one.expired_to, time_ms: one.expired_ms, tombstones };
+                self.expired.insert(one.id, expired);
+            }
             let Partition { topic, records, bytes, queue, id, end_offset, is_sparse, .. } = one;
             self.sparse.extend(is_sparse.then_some(id));
             if let Some(end) = end_offset {
@@ -91,6 +100,8 @@ impl NodeReport {
         self.attached.extend(part.attached);
         self.discards.extend(part.discards);
         self.groups.extend(part.groups);
+        self.readers.extend(part.readers);
+        self.has_readers |= part.has_readers;
         self.has_transactions |= part.has_transactions;
         self.group_shards.extend(part.group_shards);
         self.busy += Duration::from_micros(part.busy_us.into());
@@ -258,9 +269,21 @@ impl Sample {
         self.reports.values().filter_map(|report| report.ranges.get(&partition)).max().copied()
     }
 
-    /// Returns the offset after the last record that retention has deleted in a partition.
-    pub(super) fn expired_to(&self, partition: u64) -> u64 {
-        *self.reports.values().filter_map(|it| it.expired_to.get(&partition)).max().unwrap_or(&0)
+    /// Returns what has expired in a partition.
+    pub(super) fn expired(&self, partition: u64) -> Expired {
+        let all = self.reports.values().filter_map(|it| it.expired.get(&partition));
+        all.max_by_key(|it| (it.end, it.tombstones.end)).copied().unwrap_or_default()
+    }
+
+    /// Returns the client connections that read records or use groups.
+    pub(super) fn readers(&self) -> impl Iterator<Item = &Reader> {
+        self.reports.values().flat_map(|report| &report.readers)
+    }
+
+    /// Whether [`readers`](Self::readers) covers every node that clients are likely to reach.
+    pub(super) fn has_all_readers(&self, services: &Services) -> bool {
+        self.reports.values().all(|report| report.has_readers)
+            && !self.unresponsive.iter().any(|node| services.node.raft.reachable(NodeId(*node)))
     }
 
     /// Returns the recent discards of all nodes, by reason and object.

@@ -90,6 +90,12 @@ impl ConnectionRegistry {
         self.lock().open.values().map(|entry| Arc::clone(&entry.record)).collect()
     }
 
+    /// Returns the protocol and client name of each connection, by its address.
+    pub(crate) fn clients(&self) -> BTreeMap<String, String> {
+        let client = |it: &ConnectionRecord| format!("{} {}", it.protocol, it.client_name());
+        self.records().iter().map(|it| (it.address.clone(), client(it))).collect()
+    }
+
     /// Tells a connection to close, and returns whether it was open. The address must match too,
     /// because ids start again when the node restarts.
     pub(super) fn close(&self, id: u64, address: &str) -> bool {

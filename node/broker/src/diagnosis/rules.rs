@@ -67,7 +67,7 @@ impl VisibleActivity {
                     (Kind::SubscriptionFilter, &self.subscriptions, Evidence::Skipped)
                 }
                 Reason::BindingFilter => (Kind::BindingFilter, &self.exchanges, Evidence::Unrouted),
-                Reason::GroupMissed | Reason::FeedSkipped => return None,
+                Reason::GroupMissed | Reason::FeedSkipped | Reason::QueueDeleted => return None,
             };
             visible.allows(name).then(|| (name.as_str(), symptom(kind, *count, evidence)))
         })

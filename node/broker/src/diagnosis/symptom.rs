@@ -57,8 +57,9 @@ kinds! {
     GroupBehind "group_behind" Group "behind" "Groups that are behind"
         "Add members, up to one for each partition, or make them faster.",
     GroupMissed "group_missed" Group "missed records" "Groups that have missed records"
-        "Send the records again if they are needed, and raise the topic's retention. Then start \
-         the consumers, or reset or delete the group.",
+        "Send the records again if they are needed, and raise the topic's retention, or for \
+         tombstones its `delete_retention_ms`. Then start the consumers, or reset or delete the \
+         group.",
     Subscription "subscription" Subscription "behind" "Subscriptions that are behind"
         "Start or check its consumer, or remove it with `kontiki subscription delete`. For a \
          feed, `kontiki subscription describe` shows the cause.",

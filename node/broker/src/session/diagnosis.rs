@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kontiki_access::Kind;
+use kontiki_groups::coordinator::Committer;
 use kontiki_queues::Receive;
 use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
 use tokio::time::{Instant, sleep};
@@ -88,6 +89,14 @@ impl Session {
     /// Notes that the client uses a group, a subscription or a transaction.
     pub(super) fn record_client(&self, kind: Kind, object: &str) {
         self.services.clients.record(kind, object, &self.visitor());
+        if kind == Kind::Group {
+            self.services.readers.note(self.address, |it| it.use_group(object, false));
+        }
+    }
+
+    /// Notes that the client commits for a group, which runs while one without members does.
+    pub(super) fn record_commit(&self, group: &str, by: &Committer) {
+        self.services.readers.note(self.address, |it| it.use_group(group, by.member.is_empty()));
     }
 
     fn visitor(&self) -> Visitor<'static> {

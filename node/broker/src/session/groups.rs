@@ -117,6 +117,7 @@ impl Session {
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let call = self.caller.start(Verb::CommitOffsets, group)?;
+        self.record_commit(group, &committer);
         let denied = self.caller.take_denied(Verb::Fetch, &mut offsets, |one| &one.topic);
         let result = match denied.covers_all() {
             true => Ok(Vec::new()),
@@ -138,6 +139,7 @@ impl Session {
         order: Box<dyn CommitOrder>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let call = self.caller.start(Verb::CommitOffsets, group)?;
+        self.record_commit(group, &by);
         let denied = self.caller.take_denied(Verb::Fetch, &mut offsets, |one| &one.topic);
         let result = match denied.covers_all() {
             true => Ok(Vec::new()),

@@ -1,6 +1,7 @@
 //! Producing and fetching records, and subscriptions.
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_access::{Kind, Right};
@@ -117,6 +118,12 @@ impl Session {
         };
         if let Ok(fetched) = &fetched {
             fetch::trace_delivery(Some(self.caller.protocol.name()), fetched);
+            self.services.readers.note(self.address, |connection| {
+                for FetchedPartition { topic, partition, outcome } in fetched {
+                    let Ok(records) = outcome else { continue };
+                    connection.read(topic, *partition, records.next_offset);
+                }
+            });
         }
         let on_denied = |one: FetchPartition, error| FetchedPartition {
             topic: one.topic,
@@ -161,7 +168,12 @@ impl Session {
         self.caller.count(Verb::OpenReader, None);
         let caller = self.caller.clone();
         let may_read = move |topic: &str| caller.authorize_verb(Verb::Fetch, topic);
-        self.services.log.reader(Box::new(may_read), isolation)
+        let (control, output) = self.services.log.reader(Box::new(may_read), isolation);
+        let (services, address) = (Arc::clone(&self.services), self.address);
+        let note = move |topic: &str, partition, next| {
+            services.readers.note(address, |connection| connection.read(topic, partition, next));
+        };
+        (control, output.observed(Box::new(note)))
     }
 
     /// Looks up offsets: earliest, latest, or by timestamp.

@@ -50,7 +50,7 @@ pub use self::producer_state::ProducerInfo;
 use self::producers::ProducerIds;
 pub use self::subscriptions::lags::SubscriptionLag;
 use self::subscriptions::lags::{self, LagCache, LagCollector};
-use self::subscriptions::{Attachments, FilterCache, Sessions};
+use self::subscriptions::{Attachments, FilterCache, Readers, Sessions};
 pub use self::traffic::TopicTraffic;
 use self::traffic::{Traffic, TrafficCollector};
 
@@ -66,6 +66,7 @@ pub struct Log {
     metrics: Metrics,
     traffic: Arc<Traffic>,
     lags: LagCache,
+    readers: Readers,
     counted_pages: PageCache,
     followers: serve::Followers,
     /// Limits the scans that read at once.
@@ -86,6 +87,7 @@ impl Log {
             metrics,
             traffic: Arc::default(),
             lags: LagCache::default(),
+            readers: Readers::default(),
             counted_pages: PageCache::default(),
             followers: serve::Followers::default(),
             browsing: Semaphore::new(browse::CONCURRENT_MAX),

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{self, Attach, Fetch, OffsetQuery, OffsetSpec, Positions, Select, call};
 use kontiki_shards::{Error, Node, Routing};
+use kontiki_state::partition::ExpiredRange;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
@@ -153,8 +154,8 @@ impl Log {
     }
 }
 
-/// Returns the number of offsets from `offset` on that retention has deleted. Readers ask for
-/// offset 0 to get the oldest record, so that misses nothing.
-fn missed_from(state: &kontiki_state::partition::PartitionState, offset: u64) -> u64 {
-    if offset == 0 { 0 } else { state.expired_to.saturating_sub(offset) }
+/// Returns the number of requested offsets that retention has deleted. Readers ask for offset 0 to
+/// get the oldest record, so that misses nothing.
+fn missed_in(expired: ExpiredRange) -> u64 {
+    if expired.start == 0 { 0 } else { expired.end.saturating_sub(expired.start) }
 }

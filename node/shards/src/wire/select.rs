@@ -24,6 +24,9 @@ pub struct Select {
     /// leader's own node can ask for them.
     #[cbor(skip)]
     pub is_uncommitted: bool,
+    /// The id of the durable subscription whose consumer reads, so that the leader knows how far.
+    #[n(4)]
+    pub subscription: Option<u64>,
 }
 
 /// One partition of a [`Select`].
@@ -74,9 +77,13 @@ pub struct SelectedRecords {
     /// The offsets of those records. They are not sent, so only the leader's own node gets them.
     #[cbor(skip)]
     pub failed_offsets: Vec<u64>,
-    /// The number of requested offsets that retention had deleted, if there are any.
+    /// The number of requested offsets that retention had deleted, if there are any. A request for
+    /// offset 0 has none.
     #[n(6)]
     pub missed: Option<u64>,
+    /// The end of the records that retention had deleted, if it is above the requested offset.
+    #[n(7)]
+    pub expired_to: Option<u64>,
 }
 
 /// A request for the committed positions of one durable subscription.

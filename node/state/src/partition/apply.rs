@@ -125,8 +125,9 @@ impl Partitions {
             Command::Rewrite { partition, changes } => {
                 compact::rewrite(self, context, *partition, changes)
             }
-            &Command::FinishSweep { partition, end, clean_bytes, first_tombstone } => {
-                compact::finish_sweep(self, context, partition, end, clean_bytes, first_tombstone)
+            &Command::FinishSweep { partition, end, clean_bytes, first_tombstone, removed } => {
+                let tombstones = (first_tombstone, removed);
+                compact::finish_sweep(self, context, partition, end, clean_bytes, tombstones)
             }
             &Command::SkipBatch { partition, base_offset, record_count } => {
                 Ok(skip::apply(self, queues, context, partition, base_offset, record_count)?)

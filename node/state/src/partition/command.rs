@@ -15,6 +15,7 @@ use crate::partition::events::{AppendEvents, CleanEvents};
 use crate::partition::lookups::IndexLookups;
 use crate::partition::mirror::AppendMirrored;
 use crate::partition::moves::Step;
+use crate::partition::{ExpiredRange, RemovedTombstones};
 use crate::queue_settings::QueueSettings;
 use crate::settings::Settings;
 
@@ -212,6 +213,10 @@ pub enum Command {
         /// The oldest tombstone that remains below `end`.
         #[cbor(n(3), with = "crate::codec::id")]
         first_tombstone: Option<Offset>,
+        /// The expired tombstones that the sweep removed. Requires the feature level
+        /// [`AWAITED_RECORDS`](FeatureLevel::AWAITED_RECORDS).
+        #[n(4)]
+        removed: Option<RemovedTombstones>,
     },
     /// Updates the index for lookups by key. Changes nothing unless the index has the expected
     /// progress. Replies like [`Command::Rewrite`]. Requires the feature level
@@ -351,6 +356,10 @@ pub struct CommitPosition {
     /// Whether the partition is newer than the subscription, which then expects all of its records.
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub is_newer: bool,
+    /// The offsets that the reader has found deleted; `None` if it does not tell. Requires the
+    /// feature level `AWAITED_RECORDS`.
+    #[n(6)]
+    pub skipped: Option<ExpiredRange>,
 }
 
 /// Identifies a subscription's position in one partition.

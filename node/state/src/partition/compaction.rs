@@ -60,6 +60,30 @@ pub struct SweepEnd {
     pub time_ms: i64,
 }
 
+/// The tombstones that one sweep removed because they had expired. A reader that has read their
+/// keys' values, but not them, never learns of the deletions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub struct RemovedTombstones {
+    /// Their number.
+    #[n(0)]
+    pub count: u64,
+    /// The offset after the last one.
+    #[n(1)]
+    pub end: u64,
+    /// When the sweep finished, in milliseconds since 1970. Ignored in a command.
+    #[n(2)]
+    pub time_ms: i64,
+}
+
+impl RemovedTombstones {
+    /// Returns how many of them, at most, a reader at `offset` has missed. One that is at offset 0
+    /// has read no value, and one that has committed after the sweep may have started after it.
+    pub fn missed_by(self, offset: u64, committed_ms: i64) -> u64 {
+        let awaited = offset > 0 && committed_ms <= self.time_ms;
+        if awaited { self.count.min(self.end.saturating_sub(offset)) } else { 0 }
+    }
+}
+
 /// The progress of log compaction in a partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct CompactionState {
@@ -80,6 +104,9 @@ pub struct CompactionState {
     /// Finished sweeps with increasing end offsets; at most [`SWEEPS_KEPT`].
     #[n(4)]
     pub sweeps: Vec<SweepEnd>,
+    /// The result of the last sweep that removed expired tombstones.
+    #[n(5)]
+    pub removed: Option<RemovedTombstones>,
 }
 
 impl CompactionState {
@@ -123,6 +150,11 @@ impl PartitionState {
     pub fn compactable_end(&self) -> Offset {
         let stable = self.last_stable_offset();
         self.lookups.map_or(stable, |index| index.next.min(stable))
+    }
+
+    /// Returns the tombstones that have expired last.
+    pub fn removed_tombstones(&self) -> RemovedTombstones {
+        self.compaction.as_ref().and_then(|state| state.removed).unwrap_or_default()
     }
 
     /// Returns the offset from which no finished sweep has compacted the stored batches.

@@ -32,7 +32,7 @@ pub struct Position {
     /// row until that unit is finished.
     #[n(3)]
     pub pinned_by: Option<TransactionId>,
-    /// Number of offsets that retention deleted before the position passed them.
+    /// Number of offsets that retention deleted before the subscription read them.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub missed: u64,
     /// The time of the last commit that raised `missed`, in milliseconds since 1970.
@@ -40,15 +40,45 @@ pub struct Position {
     pub missed_ms: i64,
 }
 
-impl Position {
-    /// Returns `missed`, plus the deleted offsets that the position has not passed yet.
-    pub fn missed_in(&self, partition: &PartitionState) -> u64 {
-        self.missed + partition.expired_to.saturating_sub(self.offset.0)
+/// The offsets that a reader has skipped because retention had deleted them. The default is empty.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub struct ExpiredRange {
+    /// The first offset.
+    #[n(0)]
+    pub start: u64,
+    /// The offset after the last one.
+    #[n(1)]
+    pub end: u64,
+}
+
+impl ExpiredRange {
+    /// Adds the offsets from `start` to `end`, if there are any. Forgets the earlier ones if the
+    /// `committed` position has passed them, and so has counted them.
+    pub fn add(&mut self, start: u64, end: u64, committed: u64) {
+        if start < end {
+            let start = if committed < self.end { start.min(self.start) } else { start };
+            *self = Self { start, end: end.max(self.end) };
+        }
     }
 
+    /// Returns the number of offsets that are also between `start` and `end`.
+    pub fn overlap(self, start: u64, end: u64) -> u64 {
+        end.min(self.end).saturating_sub(start.max(self.start))
+    }
+}
+
+impl Position {
     /// Returns the unpinned position at `offset`, and counts the deleted offsets that it passes.
-    pub(super) fn moved_to(self, offset: Offset, partition: &PartitionState, now_ms: i64) -> Self {
-        let passed = offset.0.min(partition.expired_to).saturating_sub(self.offset.0);
+    /// If the reader names those that it has `skipped`, it has read the others in time.
+    pub(super) fn moved_to(
+        self,
+        offset: Offset,
+        skipped: Option<ExpiredRange>,
+        partition: &PartitionState,
+        now_ms: i64,
+    ) -> Self {
+        let expired = ExpiredRange { start: 0, end: partition.expired_to };
+        let passed = skipped.unwrap_or(expired).overlap(self.offset.0, offset.0);
         let missed_ms = if passed > 0 { now_ms } else { self.missed_ms };
         let missed = self.missed + passed;
         Self { offset, committed_ms: now_ms, pinned_by: None, missed, missed_ms, ..self }

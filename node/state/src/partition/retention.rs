@@ -7,10 +7,11 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-use super::read::Batch;
+use super::read::{self, AbortedRange, Batch};
 use super::state::PartitionState;
 use crate::accounting;
 use crate::grace::Limit;
+use crate::merged::MergedView;
 use crate::model_mutant::ModelMutant;
 use crate::overlay;
 use crate::partition::transaction::marker;
@@ -69,6 +70,8 @@ pub(super) struct RemovalTotals {
     pub end: Offset,
     /// Like `end`, for the batches that are not transaction markers.
     pub data_end: Offset,
+    /// Like `data_end`, without the batches of aborted transactions.
+    pub committed_end: Offset,
 }
 
 /// Removes up to `limit` of a partition's oldest batches, while `should_remove` returns true. The
@@ -83,7 +86,9 @@ pub(super) fn remove_head(
 ) -> Result<RemovalTotals, Error> {
     let mut removed = RemovalTotals::default();
     'scan: while state.batches > 0 {
-        for stored in oldest_rows(view, batch, (space, id), state)? {
+        let rows = oldest_rows(view, batch, (space, id), state)?;
+        let aborted = aborted_among(view, batch, (space, id), state, &rows)?;
+        for stored in rows {
             let oldest = decode(space.shard, &stored)?;
             // A gap between batches is normal in a queue, which removes settled batches in any
             // order. In a topic, it is corruption unless compaction made it.
@@ -104,10 +109,28 @@ pub(super) fn remove_head(
             }
             marker::delete_range_of(batch, (space, id), &oldest);
             remove(batch, state, &oldest, stored, &mut removed);
+            if !oldest.is_marker() && !aborted.iter().any(|range| range.contains(&oldest)) {
+                removed.committed_end = removed.end;
+            }
         }
     }
     state.bound_compaction();
     Ok(removed)
+}
+
+/// Returns the aborted transactions that overlap `rows`, which are a partition's oldest batches.
+fn aborted_among(
+    view: &dyn View,
+    batch: &WriteBatch,
+    (space, id): (Space, PartitionId),
+    state: &PartitionState,
+    rows: &[Row],
+) -> Result<Vec<AbortedRange>, Error> {
+    let Some(last) = rows.last().filter(|_| state.transactions.is_some()) else {
+        return Ok(Vec::new());
+    };
+    let end = decode(space.shard, last)?.next_offset();
+    read::aborted(&MergedView::new(view, batch), space, id, state.first_base_offset, end)
 }
 
 /// Returns at least one row of the oldest batches of a partition that is not empty.

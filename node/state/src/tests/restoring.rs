@@ -357,7 +357,7 @@ fn era(number: u64) -> Option<NewEra> {
     Some(NewEra {
         era: Era(number),
         ends: QueueEnds::from([(PartitionId(1), Offset(4))]),
-        ..NewEra::default(),
+        ..NewEra::default()
     })
 }
 
@@ -392,6 +392,7 @@ fn a_generation_of_the_old_cluster_fences_no_consumer() {
             reset,
             generation,
             is_newer: false,
+            skipped: None,
         };
         partition::Command::CommitPositions(vec![one])
     };

@@ -174,6 +174,7 @@ fn commit_at(subscription: SubscriptionId, offset: u64, reset: bool) -> CommitPo
         reset,
         generation: 0,
         is_newer: false,
+        skipped: None,
     }
 }
 

@@ -119,6 +119,7 @@ impl Session {
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let call = self.caller.start(Verb::CommitTransactionalOffsets, name)?;
         let call = call.ensure(self.caller.authorize_verb(Verb::CommitOffsets, group))?;
+        self.record_commit(group, &by);
         let denied = self.caller.take_denied(Verb::Fetch, &mut offsets, |one| &one.topic);
         let result = if denied.covers_all() {
             Ok(Vec::new())

@@ -101,8 +101,9 @@ impl Session {
             UnitWrite::Position { .. } => {
                 Err(self.denied(format_args!("advance a feed's position: only the cluster does")))
             }
-            UnitWrite::Offsets { group, offsets, .. } => {
+            UnitWrite::Offsets { group, offsets, by } => {
                 caller.authorize_verb(Verb::CommitOffsets, group)?;
+                self.record_commit(group, by);
                 offsets.iter().try_for_each(|it| caller.authorize_verb(Verb::Fetch, &it.0.topic))
             }
             // Only `append_events` authorizes and audits changes of a stream's metadata.

@@ -11,14 +11,17 @@ use super::super::exchanges::{bound, exchange, publication};
 use super::super::groups::{join_and_leave, offset};
 use super::super::node::{TestNode, record};
 use super::super::routes::ann;
+use super::super::shares::prepare;
 use super::node;
 use crate::diagnosis::{Finding, Query};
 use crate::exchanges::{BindingSpec, ExchangeKind, Publish};
+use crate::feeds::share::Outcome;
 use crate::feeds::{CreateFeed, EventFilter};
 use crate::queues::{NewMessage, Send};
 use crate::records::DeleteTarget;
 use crate::subscriptions::{
-    FilterText, Language, NewSubscription, PartitionPosition, PatternSyntax, Start, SubscribeParams,
+    FilterText, Language, NewSubscription, PartitionPosition, PatternSyntax, Start,
+    SubscribeParams, SubscriptionOutput,
 };
 use crate::{Session, testing};
 
@@ -155,6 +158,80 @@ async fn an_ephemeral_subscription_that_resumes_too_late_has_a_finding() {
         found = Box::pin(losses(&node.session)) => assert_eq!(found, ["overtaken orders 8"]),
         () = Box::pin(read) => {}
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_that_expire_between_delivery_and_acknowledgment_are_no_loss() {
+    let node = short_node().await;
+    node.create_subscription("audit", "orders").await;
+    create_feed(&node, "unmatched", Some("false")).await;
+    let subscribe = SubscribeParams { name: "audit".to_owned(), ..SubscribeParams::default() };
+    let mut stream = node.session.subscribe(subscribe).await.unwrap();
+    stream.credit(100).unwrap();
+    produce(&node, &["x"; 10]).await;
+    while !matches!(stream.next().await.unwrap(), Some(SubscriptionOutput::Records { .. })) {}
+    produce(&node, &["x"]).await;
+    let read = async {
+        loop {
+            stream.next().await.unwrap();
+        }
+    };
+    let found = async {
+        wait_for_start(&node, 10).await;
+        losses(&node.session).await
+    };
+    tokio::select! {
+        found = Box::pin(found) => assert_eq!(found, [""; 0]),
+        () = Box::pin(read) => {}
+    }
+    stream.acknowledge(&PartitionPosition { topic: "orders".into(), partition: 0, offset: 11 });
+    stream.close().await.unwrap();
+    assert_eq!(losses(&node.session).await, [""; 0]);
+    assert_eq!(node.metric(r#"broker_subscription_missed_records{subscription="audit"}"#), 0);
+    assert_eq!(missed(&node, "unmatched").await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_that_resumes_too_late_keeps_its_count() {
+    let node = short_node().await;
+    node.create_subscription("audit", "orders").await;
+    produce(&node, &["x"; 10]).await;
+    produce(&node, &["x"]).await;
+    wait_for_start(&node, 10).await;
+    let subscribe = SubscribeParams { name: "audit".to_owned(), ..SubscribeParams::default() };
+    let mut stream = node.session.subscribe(subscribe).await.unwrap();
+    stream.credit(100).unwrap();
+    while !matches!(stream.next().await.unwrap(), Some(SubscriptionOutput::Records { .. })) {}
+    stream.acknowledge(&PartitionPosition { topic: "orders".into(), partition: 0, offset: 11 });
+    stream.close().await.unwrap();
+    assert_eq!(losses(&node.session).await, ["subscription_missed audit 10"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_share_group_misses_only_the_records_that_no_member_holds() {
+    let node = node().await;
+    let member = Box::pin(prepare(&node, 3)).await;
+    assert_eq!(member.fetch(1).await.unwrap(), [(0, 1)]);
+    produce(&node, &["x"]).await;
+    let set = [("retention_bytes".to_owned(), "1".to_owned())].into();
+    node.session.alter_topic("orders", set, Vec::new(), false).await.unwrap();
+    wait_for_start(&node, 3).await;
+    testing::eventually("the copies are deleted", async || counted(&node, "overtaken") > 0).await;
+    member.settle(0, Outcome::Accept).await.unwrap();
+    assert_eq!(losses(&node.session).await, ["overtaken orders 2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_for_a_deleted_queue_are_counted_without_a_finding() {
+    let (node, name) = (short_node().await, "sns.news");
+    exchange(&node, name, ExchangeKind::Direct).await;
+    node.session.bind(bound(name, "q", sns::RAW)).await.unwrap();
+    node.session.delete_queue("q").await.unwrap();
+    let messages = [sns::NOTIFICATION, sns::RAW, "other"].map(|key| publication(key, "x")).into();
+    let publish = Publish { exchange: name.to_owned(), messages, timeout: SAMPLED };
+    Box::pin(node.session.publish_to_subscribers(publish, &[])).await.unwrap();
+    assert_eq!(counted(&node, "queue_deleted"), 2);
+    assert_eq!(losses(&node.session).await, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]

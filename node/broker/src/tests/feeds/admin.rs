@@ -172,7 +172,7 @@ async fn a_client_cannot_see_other_feeds_or_advance_a_position() {
     let node = node_with_feed(&[]).await;
     assert_eq!(ann(&node, &[]).await.list_feeds("").await, Ok(Vec::new()));
     let key = PositionKey { partition: PartitionId(1), subscription: SubscriptionId(1) };
-    let advance = AdvancePosition { key, expected: None, offset: 1 };
+    let advance = AdvancePosition { key, expected: None, offset: 1, skipped: None };
     let writes = vec![UnitWrite::Position { shard: ShardId(1), advance }];
     let error = node.session.commit_unit(Unit { writes, ..Unit::default() }).await.unwrap_err();
     assert_eq!(error.kind, Kind::Denied);

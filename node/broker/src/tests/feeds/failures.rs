@@ -35,7 +35,8 @@ async fn node_with_abandoned_unit(is_committed: bool) -> TestNode {
     let (core, (shard, key)) = (node.broker.node(), position_key(&node));
     let (id, deadline_ms) = (TransactionId::new(shard, [0xee; 12]), core.time_ms() + 1_000);
     let participants = vec![Participant { shard, has_outputs: false, has_inputs: true }];
-    let writes = vec![Write::Position(AdvancePosition { key, expected: Some(1), offset: 2 })];
+    let writes =
+        vec![Write::Position(AdvancePosition { key, expected: Some(1), offset: 2, skipped: None })];
     let mut steps = vec![
         Step::Begin { id, deadline_ms, participants, key: None, open_max: 10 },
         Step::Stage { id, deadline_ms, piece: Some(0), writes, staged_bytes_max: None },

@@ -8,8 +8,9 @@ use kontiki_records::{Batch, Decompressor, RecordRef, Retained};
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::{Code, Error};
 use kontiki_state::accounting;
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::mutant::{self, Mutant};
-use kontiki_state::partition::{Command, PartitionState, read};
+use kontiki_state::partition::{Command, PartitionState, RemovedTombstones, read};
 use kontiki_storage::id::{Offset, ProducerId};
 
 use super::due;
@@ -104,6 +105,8 @@ struct Kept {
     bytes: u64,
     /// The first tombstone or marker that stays only because it has not expired, or is last.
     first_tombstone: Option<Offset>,
+    /// The tombstones that were not kept, although no record supersedes them.
+    expired: RemovedTombstones,
     /// The producers that have a kept batch in a transaction whose marker is still ahead.
     transactions: BTreeSet<ProducerId>,
 }
@@ -260,8 +263,12 @@ impl Sweep<'_> {
         let retained = batch.retain(&STORED_LIMITS, &mut self.decompressor, |record| {
             let offset = offset_of(stored, batch, record);
             let keeps = plan.keeps(offset, record);
-            if keeps && record.key.is_some() && record.value.is_none() {
-                kept.first_tombstone.get_or_insert(offset);
+            match record.key.filter(|_| record.value.is_none()) {
+                Some(_) if keeps => _ = kept.first_tombstone.get_or_insert(offset),
+                Some(key) if !plan.keys.has_newer(key, offset) => {
+                    (kept.expired.count, kept.expired.end) = (kept.expired.count + 1, offset.0 + 1);
+                }
+                Some(_) | None => {}
             }
             keeps
         })?;
@@ -308,7 +315,10 @@ impl Sweep<'_> {
             }
         }
         let (partition, first_tombstone) = (replica.partition, kept.first_tombstone);
-        let command = Command::FinishSweep { partition, end, clean_bytes, first_tombstone };
+        let is_stored = replica.node.supports(FeatureLevel::AWAITED_RECORDS);
+        let removed = Some(kept.expired).filter(|expired| is_stored && expired.count > 0);
+        let command =
+            Command::FinishSweep { partition, end, clean_bytes, first_tombstone, removed };
         replica.propose(command, Vec::new()).await
     }
 }

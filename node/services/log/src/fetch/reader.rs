@@ -31,7 +31,10 @@ pub(super) fn new(
     let shared = Arc::new(Shared { state: Mutex::default(), changed: Notify::new() });
     let control =
         ReaderControl { log: Arc::clone(&log), shared: Arc::clone(&shared), may_read, isolation };
-    (control, ReaderOutput { log, shared, probes: FuturesUnordered::new(), reading: None })
+    (
+        control,
+        ReaderOutput { log, shared, probes: FuturesUnordered::new(), reading: None, on_read: None },
+    )
 }
 
 /// The handle that opens partitions of a streaming fetch and grants credit. Dropping it ends the
@@ -46,12 +49,16 @@ pub struct ReaderControl {
 /// Checks that the client may read a topic.
 pub type MayRead = Box<dyn Fn(&str) -> Result<(), Error> + Send + Sync>;
 
+/// Receives the topic, partition and next offset of each read.
+type OnRead = Box<dyn Fn(&str, u32, u64) + Send + Sync>;
+
 /// The handle that yields the records of a streaming fetch.
 pub struct ReaderOutput {
     log: Arc<Log>,
     shared: Arc<Shared>,
     probes: FuturesUnordered<BoxFuture<'static, Result<ProbeResult, Aborted>>>,
     reading: Option<BoxFuture<'static, ReadResult>>,
+    on_read: Option<OnRead>,
 }
 
 struct Shared {
@@ -242,6 +249,12 @@ impl Drop for ReaderControl {
 }
 
 impl ReaderOutput {
+    /// Calls `on_read` with the topic, partition and next offset of each read, even an empty one.
+    #[must_use]
+    pub fn observed(self, on_read: OnRead) -> Self {
+        Self { on_read: Some(on_read), ..self }
+    }
+
     /// Returns the next records and the credit that they used, or the error of a partition, which
     /// is then closed. Returns `None` when the [`ReaderControl`] is dropped or the node stops.
     /// Transient errors, such as a leader change, are retried and not reported. A filtered reader
@@ -313,6 +326,9 @@ impl ReaderOutput {
         let open = state.open.get(&cursor_id)?.clone();
         let used = state.deliver(cursor_id, &fetched);
         drop(state);
+        if let Some(on_read) = &self.on_read {
+            on_read(&open.topic, open.partition, fetched.next_offset);
+        }
         if fetched.batches.is_empty() && fetched.next_offset == open.offset {
             return None;
         }

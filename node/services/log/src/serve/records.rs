@@ -9,8 +9,8 @@ use kontiki_shards::leader_read::{
 use kontiki_shards::wire::{Fetch, FetchPart, Fetched, FetchedPart, Isolation, Response};
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::Rejection::IsAQueue;
-use kontiki_state::partition::PartitionState;
 use kontiki_state::partition::read::{self, AbortedRange, Batch, BatchReadPlan, FetchLimit};
+use kontiki_state::partition::{ExpiredRange, PartitionState};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
@@ -334,7 +334,7 @@ fn in_request_order(
 }
 
 fn count_missed(reading: &ReadContext<'_>, (id, state): (u64, &PartitionState), offset: u64) {
-    let missed = super::missed_from(state, offset);
+    let missed = super::missed_in(ExpiredRange { start: offset, end: state.expired_to });
     if missed > 0
         && let Some((topic, _)) = super::select::topic_and_index(reading.node, PartitionId(id))
     {

@@ -25,6 +25,7 @@ use kontiki_shards::wire::{
 };
 use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read::{self, BatchReadPlan, FetchLimit};
+use kontiki_state::partition::{ExpiredRange, PositionKey};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId, SubscriptionId};
 use kontiki_storage::key::Space;
@@ -44,8 +45,8 @@ const RECORD_WORK_BYTES: usize = 16 << 10;
 /// The batches to examine in one partition, or the partition's error.
 enum PartitionPlan {
     /// Batches starting at offset `from`; `end` is the log end offset. Retention has deleted
-    /// `missed` of the requested offsets.
-    Read { from: Offset, end: Offset, missed: u64, visible: VisibleBatches },
+    /// the `expired` offsets of the request.
+    Read { from: Offset, end: Offset, expired: ExpiredRange, visible: VisibleBatches },
     /// The partition cannot be read: it is deleted or moving, or belongs to a queue.
     Failed(Error),
 }
@@ -112,7 +113,7 @@ fn plan_select(
         let id = PartitionId(part.partition);
         let left = bytes_max.saturating_sub(plan.bytes);
         let at_most = if plan.bytes == 0 { left.max(1) } else { left };
-        if let Some(found) = plan_partition(log, &mut rows, *part, at_most)? {
+        if let Some(found) = plan_partition(log, &mut rows, select, *part, at_most)? {
             if let PartitionPlan::Read { visible, .. } = &found {
                 let bytes = visible.batches.iter().map(|batch| batch.row.payload.len() as u64);
                 plan.bytes += bytes.sum::<u64>();
@@ -128,6 +129,7 @@ fn plan_select(
 fn plan_partition(
     log: &Log,
     rows: &mut IsolatedView<'_>,
+    select: &Select,
     part: SelectPart,
     bytes_max: u64,
 ) -> StorageResult<Option<PartitionPlan>> {
@@ -161,8 +163,11 @@ fn plan_partition(
     }
     visible.batches.retain(|batch| !batch.is_marker());
     let moved = visible.next.0 != part.offset;
-    let missed = super::missed_from(&state, part.offset);
-    Ok(moved.then_some(PartitionPlan::Read { from, end, missed, visible }))
+    let expired = ExpiredRange { start: part.offset, end: state.expired_to };
+    if let Some(subscription) = select.subscription.map(SubscriptionId) {
+        log.note_reader(PositionKey { partition: id, subscription }, part.offset, expired);
+    }
+    Ok(moved.then_some(PartitionPlan::Read { from, end, expired, visible }))
 }
 
 async fn respond(
@@ -177,8 +182,8 @@ async fn respond(
     let mut budget = Budget::new(log, plan.bytes_max);
     let mut ahead = plan.read_ahead();
     for (id, planned) in plan.parts {
-        let (from, end, missed, visible) = match planned {
-            PartitionPlan::Read { from, end, missed, visible } => (from, end, missed, visible),
+        let (from, end, expired, visible) = match planned {
+            PartitionPlan::Read { from, end, expired, visible } => (from, end, expired, visible),
             PartitionPlan::Failed(error) => {
                 parts.push(SelectedPart::Failed { partition: id.0, failed: error.into() });
                 continue;
@@ -195,7 +200,8 @@ async fn respond(
             partition: id.0,
             next_offset: from.0,
             end_offset: end.0,
-            missed: (missed > 0).then_some(missed),
+            missed: Some(super::missed_in(expired)).filter(|missed| *missed > 0),
+            expired_to: (expired.start < expired.end).then_some(expired.end),
             ..SelectedRecords::default()
         };
         let mut damage = None;
@@ -403,7 +409,7 @@ pub(crate) fn evaluate(filter: &Filter, record: &RecordRef<'_>, meta: Meta<'_>) 
     let headers = RecordHeaders(record);
     let body = record.value.unwrap_or_default();
     let message = kontiki_filter::Message::new(&headers, record.key, body, meta);
-    filter.evaluate_with_cost(&message)
+    filter.route(&message)
 }
 
 /// Returns a durable subscription's committed positions in the requested partitions.

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use kontiki_shards::Error;
 use kontiki_shards::wire::{Positions, call};
-use kontiki_state::partition::{Command, CommitPosition, POSITIONS_MAX};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::partition::{Command, CommitPosition, ExpiredRange, POSITIONS_MAX};
 use kontiki_storage::id::{Offset, PartitionId, ShardId, SubscriptionId};
 use tokio::time::Instant;
 
@@ -18,6 +19,9 @@ const REQUEST_PARTITIONS_MAX: usize = 1_024;
 
 /// Partitions grouped by shard, each with a value.
 pub(super) type ByShard<T> = BTreeMap<ShardId, Vec<(PartitionId, T)>>;
+
+/// A position, and the offsets that its consumer has found deleted, if it has read the partition.
+pub(super) type Progress = (u64, Option<ExpiredRange>);
 
 /// Identifies the subscription, and its consumer, on whose behalf positions are committed.
 #[derive(Debug, Clone, Copy)]
@@ -38,19 +42,21 @@ pub(super) struct Committer {
 pub(super) async fn commit(
     log: &Arc<Log>,
     committer: Committer,
-    positions: ByShard<u64>,
+    positions: ByShard<Progress>,
     deadline: Instant,
 ) -> Result<(), Error> {
     let Committer { subscription, generation, reset } = committer;
     let first_new = log.node.catalog.read(|it| Some(it.subscription(subscription)?.next_partition));
-    let request = |shard, chunk: Vec<(PartitionId, u64)>| async move {
-        let commits = chunk.iter().map(|(partition, offset)| CommitPosition {
+    let names_skipped = log.node.supports(FeatureLevel::AWAITED_RECORDS);
+    let request = |shard, chunk: Vec<(PartitionId, Progress)>| async move {
+        let commits = chunk.iter().map(|(partition, (offset, skipped))| CommitPosition {
             partition: *partition,
             subscription,
             offset: Offset(*offset),
             reset,
             generation,
             is_newer: first_new.is_some_and(|first| *partition >= first),
+            skipped: skipped.filter(|_| names_skipped),
         });
         let command = Command::CommitPositions(commits.collect());
         log.node.propose_to_partition(shard, command, deadline).await?;

@@ -9,9 +9,10 @@ use kontiki_routing::Pattern;
 use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::{Catalog, CatalogVersion, Subscription, Topic};
 use kontiki_state::group::TopicPartition;
+use kontiki_state::partition::ExpiredRange;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 
-use super::commit::ByShard;
+use super::commit::{ByShard, Progress};
 use super::{PartitionPosition, PatternSyntax, compile_pattern};
 
 /// A subscription's offsets in one partition.
@@ -30,6 +31,7 @@ pub(super) struct PartitionCursor {
     /// The client has acknowledged all records below this offset.
     acknowledged: u64,
     committed: u64,
+    skipped: ExpiredRange,
     /// Whether the last fetch from the partition's leader failed. The partition is skipped until
     /// the subscription next updates its partition list.
     pub(super) failed: bool,
@@ -39,6 +41,11 @@ impl PartitionCursor {
     pub(super) fn position(&self) -> PartitionPosition {
         let (topic, partition) = (Arc::clone(&self.topic), self.number);
         PartitionPosition { topic, partition, offset: self.delivered }
+    }
+
+    /// Notes that the records from `next` up to `expired_to` were deleted before they were read.
+    pub(super) fn skip_expired(&mut self, expired_to: Option<u64>) {
+        self.skipped.add(self.next, expired_to.unwrap_or(0), self.committed);
     }
 
     /// Returns the offset up to which every record was acknowledged or filtered out, and which can
@@ -193,6 +200,7 @@ impl Cursors {
             last_record: 0,
             acknowledged: 0,
             committed: 0,
+            skipped: ExpiredRange::default(),
             failed: false,
         };
         self.all.insert(id, cursor);
@@ -282,21 +290,22 @@ impl Cursors {
     }
 
     /// Takes the positions that need to be committed.
-    pub(super) fn take_uncommitted(&mut self) -> ByShard<u64> {
+    pub(super) fn take_uncommitted(&mut self) -> ByShard<Progress> {
         let mut positions = ByShard::new();
         for id in std::mem::take(&mut self.uncommitted) {
             let Some(cursor) = self.all.get_mut(&id) else { continue };
             let committable = cursor.committable();
             if committable > cursor.committed {
                 cursor.committed = committable;
-                positions.entry(cursor.shard).or_default().push((id, committable));
+                let progress = (committable, Some(cursor.skipped));
+                positions.entry(cursor.shard).or_default().push((id, progress));
             }
         }
         positions
     }
 
     /// Marks positions as uncommitted again after a failed commit.
-    pub(super) fn mark_uncommitted(&mut self, positions: &ByShard<u64>) {
+    pub(super) fn mark_uncommitted(&mut self, positions: &ByShard<Progress>) {
         for (id, _) in positions.values().flatten() {
             if let Some(cursor) = self.all.get_mut(id) {
                 cursor.committed = 0;

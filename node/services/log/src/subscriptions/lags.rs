@@ -39,7 +39,7 @@ pub struct SubscriptionLag {
     pub records: u64,
     /// Append time of the oldest unacknowledged record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
-    /// Number of records that retention has deleted before they were acknowledged.
+    /// Number of records that retention has deleted before they were read.
     missed: u64,
     /// The part of `missed` in the partitions whose positions have not passed the deleted records,
     /// or have only recently.
@@ -85,6 +85,7 @@ pub(crate) async fn run(log: &Arc<Log>) {
             found = log.node.for_each_led_shard(|shard| scan_shard(log, shard)).await;
         }
         *log.lags.lock() = found;
+        log.readers.forget_stopped();
         let pause = interval.max(started.elapsed() * PAUSE_FACTOR);
         let mut attached = BTreeSet::new();
         if local_lags(log).len() > log.node.options.subscribe.gauges_max {
@@ -101,7 +102,7 @@ async fn scan_shard(log: &Log, shard: Shard) -> BTreeMap<SubscriptionId, Subscri
     let mut all: BTreeMap<SubscriptionId, SubscriptionLag> = BTreeMap::new();
     let mut after = None;
     loop {
-        let (found, last) = match scan_page(&shard, &mut counter, after).await {
+        let (found, last) = match scan_page(log, &shard, &mut counter, after).await {
             Ok(found) => found,
             Err(error) => {
                 tracing::debug!(shard = %shard.id(), %error, "failed to read subscription \
@@ -125,6 +126,7 @@ type Page = (Vec<(SubscriptionId, SubscriptionLag)>, Option<PositionKey>);
 /// Computes the lag for one page of a shard's committed subscription offsets. Also returns the key
 /// to continue after, if more may follow.
 async fn scan_page(
+    log: &Log,
     shard: &Shard,
     counter: &mut Counter<'_>,
     after: Option<PositionKey>,
@@ -144,7 +146,9 @@ async fn scan_page(
             let unread = position.offset.0..state.last_stable_offset().0;
             let Backlog { records, oldest_ms, .. } =
                 counter.count(of.partition, state, unread).await?;
-            let (committed_ms, missed) = (position.committed_ms, position.missed_in(state));
+            let committed_ms = position.committed_ms;
+            let missed = log.missed_records(of, &position, state)
+                + log.readers.missed_tombstones(of, &position, state);
             let since = Duration::from_millis(shard.time_ms().abs_diff(position.missed_ms));
             let is_recent = missed > position.missed || since < discards::RECENT;
             let recently_missed = if is_recent { missed } else { 0 };
@@ -182,7 +186,7 @@ const GAUGES: [(&str, &str); 3] = [
     ),
     (
         "broker_subscription_missed_records",
-        "Records that retention has deleted before a durable subscription acknowledged them, since \
+        "Records that retention has deleted before a durable subscription read them, since \
          its creation; sum over all nodes",
     ),
 ];

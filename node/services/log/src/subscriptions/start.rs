@@ -181,7 +181,8 @@ async fn commit_starts(
 ) -> Result<(), Error> {
     let mut positions = ByShard::new();
     for (shard, ids) in partitions {
-        let of_shard = ids.iter().map(|(id, ())| (*id, starts.get(id).copied().unwrap_or(0)));
+        let of_shard =
+            ids.iter().map(|(id, ())| (*id, (starts.get(id).copied().unwrap_or(0), None)));
         positions.insert(*shard, of_shard.collect());
     }
     commit::commit(log, committer, positions, deadline).await

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_shards::wire::{Select, SelectPart, SelectedPart, SelectedRecords, call};
+use kontiki_shards::wire::{Select, SelectPart, SelectedPart, SelectedRecords};
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::{CatalogVersion, Subscription};
 use kontiki_state::filter::FilterText;
@@ -20,9 +20,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::attachment::{Attachment, taken_over};
-use super::commit::{self, ByShard, Committer};
+use super::commit::{self, ByShard, Committer, Progress};
 use super::cursors::{Cursors, PartitionChanges, check_partition_limit};
 use super::prefetch::{PrefetchBuffer, trace_delivery};
+use super::select::{SelectResult, send_select};
 use super::sessions::{MatchCounts, Session};
 use super::{CREDIT_MAX, PartitionPosition, SubscriptionOutput, unknown_subscription};
 use crate::Log;
@@ -70,7 +71,7 @@ struct DurableState {
     row: Subscription,
     attachment: Attachment,
     commit_at: Instant,
-    committing: Option<BoxFuture<'static, Result<(), ByShard<u64>>>>,
+    committing: Option<BoxFuture<'static, Result<(), ByShard<Progress>>>>,
 }
 
 impl DurableState {
@@ -87,16 +88,6 @@ struct RequestGroup {
     /// The pending read request for these partitions, if any: its serial number and a handle to
     /// abort it.
     request: Option<(u64, AbortHandle)>,
-}
-
-/// The result of reading a group of partitions from their shard's leader. An empty result is also
-/// used to signal the end of a retry delay.
-struct SelectResult {
-    serial: u64,
-    outcome: Result<(Vec<SelectedPart>, Vec<bytes::Bytes>), Error>,
-    /// Whether the shard's leader answered the read immediately, rather than after waiting for new
-    /// records.
-    immediate: bool,
 }
 
 /// The components from which an open subscription is built.
@@ -417,8 +408,15 @@ impl SubscriptionStream {
             let wait_ms = u32::try_from(self.log.node.reads.recheck_interval().as_millis())
                 .unwrap_or(u32::MAX);
             let filter = self.filter.clone();
-            let select =
-                Select { partitions, filter, max_bytes: share, wait_ms, is_uncommitted: false };
+            let subscription = self.durable.as_ref().map(|durable| durable.row.id.0);
+            let select = Select {
+                partitions,
+                filter,
+                max_bytes: share,
+                wait_ms,
+                is_uncommitted: false,
+                subscription,
+            };
             let select_future =
                 send_select(Arc::clone(&self.log), group.shard, select, self.serial);
             let (select_future, handle) = abortable(select_future);
@@ -515,6 +513,7 @@ impl SubscriptionStream {
         self.session.count(MatchCounts { matched, unmatched, failed });
         let Some(part) = self.cursors.all.get_mut(&id) else { return Ok(false) };
         self.session.count_missed(&part.topic, selected.missed);
+        part.skip_expired(selected.expired_to);
         let requested_offset = part.next;
         if next < requested_offset {
             self.cursors.rewind(id, next);
@@ -572,7 +571,7 @@ impl SubscriptionStream {
 /// commit completed.
 enum DurableEvent {
     Lost(u32),
-    Committed(Result<(), ByShard<u64>>),
+    Committed(Result<(), ByShard<Progress>>),
 }
 
 async fn next_durable_event(durable: &mut Option<DurableState>) -> DurableEvent {
@@ -589,12 +588,4 @@ async fn next_durable_event(durable: &mut Option<DurableState>) -> DurableEvent 
         node = attachment.lost() => DurableEvent::Lost(node),
         done = committed => DurableEvent::Committed(done),
     }
-}
-
-async fn send_select(log: Arc<Log>, shard: ShardId, select: Select, serial: u64) -> SelectResult {
-    let wait = Duration::from_millis(select.wait_ms.into());
-    let started = Instant::now();
-    let deadline = started + wait + Duration::from_millis(log.node.options.route.timeout_ms);
-    let outcome = log.node.read_shard(shard, call::Select(select), deadline).await;
-    SelectResult { serial, outcome, immediate: started.elapsed() < wait / 2 }
 }

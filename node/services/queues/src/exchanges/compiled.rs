@@ -250,7 +250,7 @@ impl Scratch {
         while steps < left.max(2 * message.parse_steps())
             && let Some((binding, filter)) = self.pending.pop()
         {
-            let evaluation = filter.map(|filter| filter.evaluate_with_cost(&message));
+            let evaluation = filter.map(|filter| filter.route(&message));
             let (matches, taken) = evaluation.map_or((Ok(false), 0), |it| (it.matches, it.steps));
             errors += u64::from(matches.is_err());
             // Charge one extra step of CPU cost, so that even trivial filters count toward the

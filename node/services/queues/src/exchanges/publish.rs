@@ -14,6 +14,7 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, Share};
 use kontiki_state::Rejection;
+use kontiki_state::catalog::sns;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_storage::id::TopicId;
@@ -223,6 +224,9 @@ impl Queues {
         attempt.map_or(Ok(()), |attempt| attempt.check(None, messages[0].number))?;
         let mut router = self.publish_router(exchange, deadline).await?;
         self.metrics.published_messages.inc_by(messages.len() as u64);
+        if exchange.starts_with(sns::EXCHANGE_PREFIX) {
+            Box::pin(self.count_copies_without_queue(exchange, messages)).await;
+        }
         let (count, mut deliveries) = (messages.len(), BTreeMap::new());
         let mut results = Vec::with_capacity(count);
         let (mut copies, mut validation) = (0, Validation::new(&self.node));

@@ -9,15 +9,20 @@ use kontiki_records::Header;
 use kontiki_shards::discards::{Discards, Reason};
 use kontiki_shards::filters::{self, NamedHeaders, YieldBudget};
 use kontiki_shards::{Error, Kind};
-use kontiki_state::catalog::{Binding, Catalog, Destination, sns};
+use kontiki_state::catalog::{Binding, Catalog, Destination, Route, sns};
 use kontiki_storage::id::TopicId;
 
+use crate::exchanges::publish::Publication;
 use crate::messages::message::NewMessage;
 use crate::send::may_be_message_error;
 use crate::state::Queues;
 
 /// The header of a subscription's dead letter that names the subscribed queue.
 pub const SUBSCRIBER_HEADER: &str = "kontiki.sqs.subscriber";
+
+/// The number of a topic's subscriptions without a queue whose lost copies are counted. Abandoned
+/// ones accumulate, and must not slow down publishers.
+const COUNTED_DELETED_MAX: usize = 16;
 
 /// A subscription whose delivery depends on a queue policy, or that has a dead-letter queue.
 #[derive(Debug, Clone)]
@@ -110,6 +115,30 @@ impl Queues {
             let all = routes.active_from(source).chain(routes.dead_lettering_from(source));
             all.filter_map(|binding| Subscriber::of(catalog, binding)).collect()
         }))
+    }
+
+    /// Counts the copies of `messages` for subscriptions that have neither a queue nor dead letters.
+    pub(super) async fn count_copies_without_queue(&self, source: &str, messages: &[Publication]) {
+        let subscribers: Vec<Subscriber> = self.node.catalog.read(|catalog| {
+            let destination = Destination::Suspended(String::new());
+            let first = Route { destination, ..Route::first_of(source) };
+            let suspended = catalog.routes().bindings_starting_at(first);
+            let all = suspended.filter_map(|binding| Subscriber::of(catalog, binding));
+            all.filter(|it| it.dead_letter.is_none()).take(COUNTED_DELETED_MAX).collect()
+        });
+        // A message is published only in the formats of active subscriptions, so either key counts.
+        let is_original = |it: &&Publication| {
+            !it.is_variant && [sns::RAW, sns::NOTIFICATION].contains(&it.routing_key.as_str())
+        };
+        let (mut turn, mut copies) = (YieldBudget::default(), 0);
+        for subscriber in &subscribers {
+            for Publication { message, .. } in messages.iter().filter(is_original) {
+                copies += u64::from(subscriber.matches(subscriber.key(), message, &mut turn).await);
+            }
+        }
+        if copies > 0 {
+            self.node.discards.count(Reason::QueueDeleted, copies);
+        }
     }
 }
 

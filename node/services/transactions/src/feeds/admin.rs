@@ -214,7 +214,8 @@ impl Feeds {
             let missed = |id: PartitionId| {
                 let position = read::position(view, space, id, subscription)?;
                 let found = position.zip(read::partition(view, space, id)?);
-                Ok(found.map_or(0, |(position, state)| position.missed_in(&state)))
+                let key = PositionKey { partition: id, subscription };
+                Ok(found.map_or(0, |(at, state)| self.log.missed_records(key, &at, &state)))
             };
             request.partitions.iter().copied().map(PartitionId).map(missed).collect()
         });

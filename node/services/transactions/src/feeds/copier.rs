@@ -16,6 +16,8 @@ use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::trace::{MessageSpan, Operation};
 use kontiki_shards::{Error, Kind};
 use kontiki_state::Rejection;
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::partition::ExpiredRange;
 use kontiki_state::partition::transaction::AdvancePosition;
 use kontiki_state::rejection::TransactionRejection;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -53,6 +55,8 @@ pub(crate) struct Copier {
     stored: Option<u64>,
     /// All records below this offset were copied or do not match.
     next: u64,
+    /// The offsets below `next` that were deleted before they were read.
+    skipped: ExpiredRange,
     /// The earliest time at which `next` is stored without any message.
     checkpoint_at: Instant,
     is_paused: bool,
@@ -66,6 +70,7 @@ impl Copier {
             pacing: Pacing::new(),
             stored: None,
             next: source.first_offset(),
+            skipped: ExpiredRange::default(),
             checkpoint_at: Instant::now(),
             is_paused: false,
             logged_at: None,
@@ -134,8 +139,12 @@ impl Copier {
             if selection.records.is_empty() {
                 progress = Progress::Unmatched;
             }
-            let Selection { records, next, returned, failed, unmatched } = selection;
+            let Selection { records, next, returned, failed, unmatched, expired_to } = selection;
+            self.skipped.add(self.next, expired_to, self.stored.unwrap_or(0));
+            // Records that expire while they are being copied are no loss, unless that fails.
+            service.log.note_reader(self.source.key(), next, self.skipped);
             let copied = self.copy(&records, next).await;
+            service.log.note_reader(self.source.key(), self.next, self.skipped);
             // The records from `self.next` on are read again, and counted then.
             let passed = |offsets: &[u64]| offsets.partition_point(|at| *at < self.next) as u64;
             service.loops.inc_by(passed(&returned));
@@ -258,7 +267,9 @@ impl Copier {
             writes.push(UnitWrite::Send { queue: self.source.feed().queue.clone(), messages });
         }
         let key = self.source.key();
-        let advance = AdvancePosition { key, expected: self.stored, offset };
+        let names_skipped = self.service.node.supports(FeatureLevel::AWAITED_RECORDS);
+        let skipped = names_skipped.then_some(self.skipped);
+        let advance = AdvancePosition { key, expected: self.stored, offset, skipped };
         writes.push(UnitWrite::Position { shard: self.source.location.shard, advance });
         let longest = Duration::from_millis(self.service.node.options.transactions.timeout_ms_max);
         let unit = Unit { writes, key: None, timeout: Some(timeout.min(longest)) };

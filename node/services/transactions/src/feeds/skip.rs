@@ -60,7 +60,8 @@ impl Feeds {
             return Err(not_paused());
         }
         let key = PositionKey { partition: location.partition, subscription };
-        let advance = AdvancePosition { key, expected: Some(offset), offset: offset + 1 };
+        let advance =
+            AdvancePosition { key, expected: Some(offset), offset: offset + 1, skipped: None };
         let writes = vec![UnitWrite::Position { shard: location.shard, advance }];
         let longest = Duration::from_millis(self.node.options.transactions.timeout_ms_max);
         let unit = Unit { writes, key: None, timeout: Some(UNIT_TIMEOUT.min(longest)) };

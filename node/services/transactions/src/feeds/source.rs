@@ -44,6 +44,8 @@ pub(crate) struct Selection {
     pub(crate) failed: Vec<u64>,
     /// Number of records that the filter rejected.
     pub(crate) unmatched: u64,
+    /// The end of the requested records that retention had deleted; 0 if there are none.
+    pub(crate) expired_to: u64,
 }
 
 /// A partition as the source of a feed.
@@ -189,7 +191,7 @@ impl Source {
         }
         let partitions = vec![SelectPart { partition: self.location.partition.0, offset }];
         let (filter, is_uncommitted) = (self.row.filter.clone(), self.is_uncommitted(reading.node));
-        let select = Select { partitions, filter, max_bytes, wait_ms: 0, is_uncommitted };
+        let select = Select { partitions, filter, max_bytes, is_uncommitted, ..Select::default() };
         let ReadOutput { response, payloads } = service.log.serve_select(reading, &select).await?;
         if self.follow_filters(reading.node) {
             return Ok(Selection { next: offset, ..Selection::default() });
@@ -249,7 +251,9 @@ impl Source {
 
     fn decode(&self, selected: SelectedRecords, payloads: Vec<Bytes>) -> Result<Selection, Error> {
         let SelectedRecords { next_offset: next, failed_offsets: failed, unmatched, .. } = selected;
-        let mut selection = Selection { next, failed, unmatched, ..Selection::default() };
+        let expired_to = selected.expired_to.unwrap_or(0);
+        let mut selection =
+            Selection { next, failed, unmatched, expired_to, ..Selection::default() };
         // The dead letters of a share group stay in its own queue.
         let (mut decompressed, may_loop) = (0, self.row.share().is_none());
         for (payload, offsets) in payloads.into_iter().zip(selected.batches) {

@@ -14,7 +14,9 @@ use crate::merged::MergedView;
 use crate::partition::read::{self, Batch};
 use crate::partition::retention::{self, payload_len};
 use crate::partition::transaction::marker;
-use crate::partition::{BatchChange, CHANGES_MAX, PartitionState, Partitions, Reply, SweepEnd};
+use crate::partition::{
+    BatchChange, CHANGES_MAX, PartitionState, Partitions, RemovedTombstones, Reply, SweepEnd,
+};
 
 const NOT_APPLIED: Reply = Reply::Compacted { applied: false };
 
@@ -159,7 +161,7 @@ pub(super) fn finish_sweep(
     partition: PartitionId,
     end: Offset,
     clean_bytes: u64,
-    first_tombstone: Option<Offset>,
+    (first_tombstone, removed): (Option<Offset>, Option<RemovedTombstones>),
 ) -> Result<Reply, ApplyError> {
     let state = machine.live(partition)?;
     let is_valid = compacts(state)
@@ -179,6 +181,8 @@ pub(super) fn finish_sweep(
     compaction.clean_bytes = clean_bytes;
     compaction.first_tombstone = first_tombstone;
     let sweep = SweepEnd { end, time_ms: context.stamp.time_ms };
+    let removed = removed.map(|it| RemovedTombstones { time_ms: sweep.time_ms, ..it });
+    compaction.removed = removed.or(compaction.removed);
     compaction.add_sweep(sweep, state.settings.delete_retention_ms);
     state.bound_compaction();
     machine.put(partition, context.batch);

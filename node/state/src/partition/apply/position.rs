@@ -48,7 +48,8 @@ pub(super) fn commit(
         if previous.is_none_or(moves) {
             let first = if expects_all { Offset(0) } else { offset };
             let from = previous.unwrap_or(Position { offset: first, ..Position::default() });
-            let position = Position { generation, ..from.moved_to(offset, state, stamp.time_ms) };
+            let moved = from.moved_to(offset, commit.skipped, state, stamp.time_ms);
+            let position = Position { generation, ..moved };
             batch.put(Family::State, row_key, position.encode());
             changed += 1;
         }

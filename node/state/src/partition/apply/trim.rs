@@ -20,6 +20,7 @@ pub(super) fn retain(
     let now_ms = context.stamp.time_ms;
     let spares_transactions = machine.level() >= FeatureLevel::STABLE_RETENTION;
     let counts_discards = machine.level() >= FeatureLevel::COUNTED_DISCARDS;
+    let counts_awaited = machine.level() >= FeatureLevel::AWAITED_RECORDS;
     let at = (machine.space, partition);
     let state = machine.row_mut(partition);
     let Context { view, batch, .. } = context;
@@ -33,8 +34,9 @@ pub(super) fn retain(
     if removed.batches > 0 {
         // The log start stays before a compaction gap, so that offsets in the gap remain valid.
         state.log_start_offset = start.max(removed.end);
-        if counts_discards && removed.data_end > start {
-            state.expired_to = removed.data_end.0;
+        let end = if counts_awaited { removed.committed_end } else { removed.data_end };
+        if counts_discards && end > start {
+            (state.expired_to, state.expired_ms) = (end.0, if counts_awaited { now_ms } else { 0 });
         }
         machine.put(partition, batch);
     }

@@ -7,6 +7,7 @@ use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View};
 use minicbor::{Decode, Encode};
 
+use super::Batch;
 use crate::codec;
 
 const VERSION: u8 = 1;
@@ -23,6 +24,14 @@ pub struct AbortedRange {
     pub first_offset: Offset,
     /// The offset of the abort marker.
     pub marker_offset: Offset,
+}
+
+impl AbortedRange {
+    /// Whether a batch belongs to the transaction.
+    pub(crate) fn contains(&self, batch: &Batch) -> bool {
+        batch.row.producer.is_some_and(|producer| producer.id == self.producer)
+            && (self.first_offset..self.marker_offset).contains(&batch.base_offset)
+    }
 }
 
 /// The row of an aborted range. Its key contains the partition and the marker's offset.

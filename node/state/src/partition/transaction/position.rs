@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 
 use crate::apply::{ApplyError, Context};
 use crate::overlay;
-use crate::partition::{Partitions, Position, PositionKey};
+use crate::partition::{ExpiredRange, Partitions, Position, PositionKey};
 use crate::rejection::{Rejection, TransactionRejection};
 use crate::transaction_id::{Decision, TransactionId};
 
@@ -26,6 +26,10 @@ pub struct AdvancePosition {
     /// The new position, at least `expected`. It may be beyond the log end.
     #[n(2)]
     pub offset: u64,
+    /// The offsets that the reader has found deleted; `None` if it does not tell. Requires the
+    /// feature level `AWAITED_RECORDS`.
+    #[n(3)]
+    pub skipped: Option<ExpiredRange>,
 }
 
 /// Pins a position until [`finish_position`].
@@ -39,7 +43,7 @@ pub fn stage_position(
     id: TransactionId,
     advance: &AdvancePosition,
 ) -> Result<(), ApplyError> {
-    let AdvancePosition { key: PositionKey { partition, subscription }, expected, offset } =
+    let AdvancePosition { key: PositionKey { partition, subscription }, expected, offset, .. } =
         *advance;
     partitions.live_log(partition)?;
     if let Some(expected) = expected.filter(|expected| offset < *expected) {
@@ -86,7 +90,8 @@ pub fn finish_position(
             // The subscription's creator commits start offsets with generation 0. A delayed one
             // must not move the position past records that were not copied.
             let generation = stored.generation.max(1);
-            Position { generation, ..from.moved_to(offset, state, context.stamp.time_ms) }
+            let moved = from.moved_to(offset, advance.skipped, state, context.stamp.time_ms);
+            Position { generation, ..moved }
         }
         (Decision::Abort, Some(_)) => Position { pinned_by: None, ..stored },
         (Decision::Abort, None) => {

@@ -164,6 +164,7 @@ fn a_frozen_copy_refuses_commands_that_would_succeed_without_effect() {
         reset: false,
         generation: 0,
         is_newer: false,
+        skipped: None,
     };
     for shard in [&mut source, &mut target] {
         let before = shard.hash();
@@ -234,6 +235,7 @@ fn a_copy_that_is_invalid_or_differs_or_lags_in_time_is_not_prepared() {
         reset: false,
         generation: 0,
         is_newer: false,
+        skipped: None,
     };
     source.apply(partition::Command::CommitPositions(vec![position]), &[]).unwrap();
     source.stamp.time_ms += 1;

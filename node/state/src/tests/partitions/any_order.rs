@@ -104,7 +104,7 @@ fn command() -> impl Strategy<Value = Command> {
             .prop_map(|all| {
             let commit = |(PositionKey { partition, subscription }, offset, reset, generation)| {
                 let (offset, is_newer) = (Offset(offset), false);
-                CommitPosition { partition, subscription, offset, reset, generation, is_newer }
+                CommitPosition { partition, subscription, offset, reset, generation, is_newer, skipped: None }
             };
             Command::CommitPositions(all.into_iter().map(commit).collect())
         }),

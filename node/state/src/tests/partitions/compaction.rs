@@ -62,7 +62,9 @@ impl Shard {
 
     pub(super) fn finish_sweep(&mut self, end: u64, clean_bytes: u64, first: Option<u64>) -> bool {
         let (end, first_tombstone) = (Offset(end), first.map(Offset));
-        self.compact(Command::FinishSweep { partition: ID, end, clean_bytes, first_tombstone }, &[])
+        let (partition, removed) = (ID, None);
+        let finish = Command::FinishSweep { partition, end, clean_bytes, first_tombstone, removed };
+        self.compact(finish, &[])
     }
 }
 
@@ -277,7 +279,8 @@ fn compaction_encoding_is_frozen() {
     let mut shard = four_batches();
     let changes = vec![remove(0), shrink(3, 1, 1)];
     let (end, first_tombstone) = (Offset(6), Some(Offset(4)));
-    let finish = Command::FinishSweep { partition: ID, end, clean_bytes: 3, first_tombstone };
+    let finish =
+        Command::FinishSweep { partition: ID, end, clean_bytes: 3, first_tombstone, removed: None };
     let mut text = String::new();
     for (name, command) in
         [("rewrite", Command::Rewrite { partition: ID, changes }), ("finish", finish)]

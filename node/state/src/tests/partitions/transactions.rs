@@ -324,6 +324,25 @@ fn expired_markers_and_records_that_a_client_deleted_are_not_missed() {
 }
 
 #[test]
+fn expired_records_of_an_aborted_transaction_are_not_missed() {
+    let awaited = FeatureLevel::AWAITED_RECORDS;
+    for (level, expected) in [(FeatureLevel(awaited.0 - 1), 3), (awaited, 2)] {
+        let mut shard = create("retention_ms=5000");
+        shard.apply(Command::RaiseLevel { level }, &[]).unwrap();
+        open(&mut shard, 5);
+        produce(&mut shard, "5/0/0");
+        shard.line("append 1");
+        produce(&mut shard, "5/0/1");
+        close(&mut shard, 5, Decision::Abort);
+        shard.stamp.time_ms += 5_001;
+        shard.line("retain 1");
+        let log = shard.log();
+        assert_eq!((log.log_start_offset.0, log.expired_to), (4, expected));
+        assert_eq!(log.expired_ms > 0, level == awaited);
+    }
+}
+
+#[test]
 fn deleting_a_partition_removes_its_transactions_and_ranges() {
     let mut shard = nested_aborts();
     open(&mut shard, 5);

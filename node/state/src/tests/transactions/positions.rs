@@ -9,7 +9,7 @@ use crate::partition::{CommitPosition, PositionKey};
 const KEY: PositionKey = PositionKey { partition: LOG, subscription: SubscriptionId(3) };
 
 fn advance(expected: Option<u64>, offset: u64) -> Write {
-    Write::Position(AdvancePosition { key: KEY, expected, offset })
+    Write::Position(AdvancePosition { key: KEY, expected, offset, skipped: None })
 }
 
 impl Fixture {
@@ -42,6 +42,7 @@ impl Fixture {
             reset: false,
             generation: 0,
             is_newer: false,
+            skipped: None,
         };
         self.shard.apply(partition::Command::CommitPositions(vec![commit]), &[]).unwrap();
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_queues::Message;
 use kontiki_queues::inspection::{self, IDS_MAX};
+use kontiki_queues::{DeliveryState, Message};
 use kontiki_shards::discards::Reason;
 use kontiki_shards::{Error, is_ready_leader};
 use kontiki_state::catalog::{Catalog, SharePartition};
@@ -62,7 +62,7 @@ pub(crate) async fn run(service: &Arc<Feeds>) {
             let deleted = service.deleted_offsets(&target.topic, target.partition);
             let is_swept = deleted.log_start <= earlier.get(&target.feed).copied().unwrap_or(0);
             // After a failure, the next round starts again.
-            if is_swept || Box::pin(service.sweep(&target, deleted)).await.is_ok() {
+            if is_swept || Box::pin(service.sweep(&target, deleted)).await.unwrap_or(false) {
                 swept.insert(target.feed, deleted.log_start);
             }
         }
@@ -99,20 +99,24 @@ impl Feeds {
         })
     }
 
-    /// Deletes the copies of deleted records from a queue, which may have no consumer.
-    async fn sweep(&self, target: &Target, deleted: Deleted) -> Result<(), Error> {
+    /// Deletes the copies of deleted records from a queue, which may have no consumer. Those that a
+    /// member holds stay, because it can still acknowledge them. Returns whether none has stayed.
+    async fn sweep(&self, target: &Target, deleted: Deleted) -> Result<bool, Error> {
         let Target { name, topic, partition, .. } = target;
         // Usually the first message is newer already.
-        let (mut next, mut max) = (Some(0), 1);
+        let (mut next, mut max, mut is_complete) = (Some(0), 1, true);
         while let Some(from) = next {
             let page = self.queues.peek(name, from, max).await?;
             let (mut ids, mut missed) = (Vec::new(), 0);
             (next, max) = (page.next, IDS_MAX as u32);
-            for (message, _) in page.messages {
+            for (message, state) in page.messages {
                 let Some(offset) = records::offset_of(&message, topic, *partition) else {
                     continue;
                 };
-                if deleted.covers(offset, &message) {
+                let is_deleted = deleted.covers(offset, &message);
+                if is_deleted && state == DeliveryState::Leased {
+                    is_complete = false;
+                } else if is_deleted {
                     missed += u64::from(offset < deleted.expired_to);
                     ids.push(message.message_id);
                 } else if !records::is_redriven(&message) {
@@ -124,6 +128,6 @@ impl Feeds {
                 self.node.discards.record(Reason::Overtaken, topic, missed.min(removed.deleted));
             }
         }
-        Ok(())
+        Ok(is_complete)
     }
 }

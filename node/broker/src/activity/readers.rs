@@ -1,0 +1,154 @@
+//! How far the clients of groups have read. A committed offset does not tell: clients commit late,
+//! or never. A fetch names no group, so it is attributed by the name that its client gives itself,
+//! which is the same on all of the client's connections.
+//!
+//! Memory: about 200 bytes for each open connection that reads, and 30 for each of its partitions.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use kontiki_proto::node::activity_part::Reader;
+
+use crate::services::Services;
+
+/// Maximum number of noted groups of one connection, and the maximum length of their names.
+const GROUPS_MAX: usize = 256;
+const GROUP_BYTES_MAX: usize = 1_024;
+/// Each report forgets the closed connections. Between two, this many can be noted.
+const CONNECTIONS_MAX: usize = 100_000;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The reads and groups of one connection.
+#[derive(Debug, Default)]
+pub(crate) struct Connection {
+    /// The next offset, by topic and partition.
+    offsets: BTreeMap<String, BTreeMap<u32, u64>>,
+    /// For each group, whether the client has committed without being a member.
+    groups: BTreeMap<String, bool>,
+}
+
+impl Connection {
+    /// Notes a successful read. Allocates only for the first one of a partition.
+    pub(crate) fn read(&mut self, topic: &str, partition: u32, next: u64) {
+        match self.offsets.get_mut(topic) {
+            Some(offsets) => _ = offsets.insert(partition, next),
+            None => _ = self.offsets.insert(topic.to_owned(), [(partition, next)].into()),
+        }
+    }
+
+    pub(crate) fn use_group(&mut self, group: &str, is_standalone: bool) {
+        if let Some(known) = self.groups.get_mut(group) {
+            *known |= is_standalone;
+        } else if self.groups.len() < GROUPS_MAX && group.len() <= GROUP_BYTES_MAX {
+            self.groups.insert(group.to_owned(), is_standalone);
+        }
+    }
+
+    fn report(&mut self, services: &Services, client: String) -> Reader {
+        let standalone = self.groups.iter().filter(|(_, is_standalone)| **is_standalone);
+        let standalone_groups = standalone.map(|(name, _)| name.clone()).collect();
+        let groups = self.groups.keys().cloned().collect();
+        let mut report = Reader { client, groups, standalone_groups, ..Reader::default() };
+        services.node.catalog.read(|catalog| {
+            self.offsets.retain(|name, offsets| {
+                let Some(topic) = catalog.topic_named(name) else { return false };
+                for (number, offset) in &*offsets {
+                    let Some(location) = topic.partitions.get(*number as usize) else { continue };
+                    report.partitions.push(location.partition.0);
+                    report.offsets.push(*offset);
+                }
+                true
+            });
+        });
+        report
+    }
+}
+
+/// The connections of this node that have read records or used a group.
+#[derive(Debug, Default)]
+pub(crate) struct LocalReaders(Mutex<BTreeMap<SocketAddr, Arc<Mutex<Connection>>>>);
+
+impl LocalReaders {
+    /// Updates the connection from `address`. Other connections do not wait for `change`.
+    pub(crate) fn note(&self, address: Option<SocketAddr>, change: impl FnOnce(&mut Connection)) {
+        let Some(address) = address else { return };
+        let mut all = lock(&self.0);
+        if all.len() < CONNECTIONS_MAX || all.contains_key(&address) {
+            let connection = Arc::clone(all.entry(address).or_default());
+            drop(all);
+            change(&mut lock(&connection));
+        }
+    }
+}
+
+/// Returns this node's open connections, and forgets the others.
+pub(super) fn report(services: &Services) -> Vec<Reader> {
+    // A connection that opens after this copy is not mistaken for a closed one.
+    let noted = lock(&services.readers.0).clone();
+    let mut clients = services.connections.get().map(|it| it.clients()).unwrap_or_default();
+    let mut reports = Vec::new();
+    for (address, connection) in noted {
+        match clients.remove(&address.to_string()) {
+            Some(client) => reports.push(lock(&connection).report(services, client)),
+            None => _ = lock(&services.readers.0).remove(&address),
+        }
+    }
+    reports
+}
+
+/// The connections of all nodes in one sample.
+#[derive(Debug, Default)]
+pub(super) struct Readers<'a> {
+    /// The number and client name of each connection that has used a group.
+    groups: HashMap<&'a str, Vec<(usize, &'a str)>>,
+    standalone: HashSet<&'a str>,
+    /// The next offset of each connection, by partition id and client name, in descending order.
+    offsets: HashMap<(u64, &'a str), Vec<u64>>,
+    /// The groups with members that have committed all expired records, by partition id.
+    pub(super) up_to_date: HashMap<u64, Vec<&'a str>>,
+}
+
+impl<'a> Readers<'a> {
+    pub(super) fn new(reports: impl Iterator<Item = &'a Reader>) -> Self {
+        let mut all = Self::default();
+        for (number, report) in reports.enumerate() {
+            let client = report.client.as_str();
+            for group in &report.groups {
+                all.groups.entry(group).or_default().push((number, client));
+            }
+            all.standalone.extend(report.standalone_groups.iter().map(String::as_str));
+            for (partition, offset) in report.partitions.iter().zip(&report.offsets) {
+                all.offsets.entry((*partition, client)).or_default().push(*offset);
+            }
+        }
+        all.offsets.values_mut().for_each(|offsets| offsets.sort_unstable_by(|a, b| b.cmp(a)));
+        all
+    }
+
+    /// Whether a connected client commits for the group without being a member.
+    pub(super) fn is_standalone(&self, group: &str) -> bool {
+        self.standalone.contains(group)
+    }
+
+    /// Returns the offset up to which a group's clients have read a partition, if any has.
+    pub(super) fn next_offset(&self, group: &str, partition: u64) -> Option<u64> {
+        let own = self.groups.get(group)?;
+        let of_client = |client: &str| {
+            let offsets = self.offsets.get(&(partition, client))?;
+            // Many applications keep their library's default name. Each other group that is up to
+            // date explains one of the highest offsets, unless both groups share a connection.
+            let explains = |other: &&Vec<(usize, &str)>| {
+                other.iter().any(|it| it.1 == client) && !other.iter().any(|it| own.contains(it))
+            };
+            let others = self.up_to_date.get(&partition).into_iter().flatten();
+            let explained = others.filter_map(|it| self.groups.get(it)).filter(explains).count();
+            offsets.get(explained).or(offsets.last()).copied()
+        };
+        let clients: BTreeSet<&str> = own.iter().map(|(_, client)| *client).collect();
+        clients.into_iter().filter_map(of_client).max()
+    }
+}
