@@ -75,11 +75,8 @@ async fn set_user_origin(
     service: &Service,
     request: v1::SetUserOriginRequest,
 ) -> Result<v1::SetUserOriginResponse, Error> {
-    let origin = match request.origin() {
-        v1::UserOrigin::Local => Origin::Local,
-        v1::UserOrigin::External => Origin::External,
-        _ => Origin::Unknown,
-    };
+    let known = ORIGINS.iter().find(|(wire, _)| *wire == request.origin());
+    let origin = known.map_or(Origin::Unknown, |(_, origin)| *origin);
     service.session.set_user_origin(request.name, origin).await?;
     Ok(v1::SetUserOriginResponse::default())
 }
@@ -182,11 +179,8 @@ fn user_to_wire(user: &User) -> v1::UserDescription {
         id: key.id.clone(),
         created_ms: key.created_ms,
     };
-    let origin = user.origin.map_or(v1::UserOrigin::Unspecified, |origin| match origin {
-        Origin::Local => v1::UserOrigin::Local,
-        Origin::External => v1::UserOrigin::External,
-        Origin::Unknown => v1::UserOrigin::Unknown,
-    });
+    let known = ORIGINS.iter().find(|(_, origin)| Some(*origin) == user.origin);
+    let origin = known.map_or(v1::UserOrigin::Unspecified, |(wire, _)| *wire);
     v1::UserDescription {
         name: user.name.clone(),
         roles: user.roles.clone(),
@@ -202,6 +196,13 @@ fn user_to_wire(user: &User) -> v1::UserDescription {
         origin: origin.into(),
     }
 }
+
+/// Maps each origin in the API to that of a stored user.
+const ORIGINS: [(v1::UserOrigin, Origin); 3] = [
+    (v1::UserOrigin::Local, Origin::Local),
+    (v1::UserOrigin::External, Origin::External),
+    (v1::UserOrigin::Unknown, Origin::Unknown),
+];
 
 /// Maps each permission in the API to the permission in a stored rule.
 const RIGHTS: [(v1::Right, Right); 7] = [

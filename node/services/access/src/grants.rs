@@ -62,7 +62,7 @@ pub fn feed_may_read(access: &Access, owner: &FeedOwner, topic: &str) -> bool {
         let roles = [&owner.roles[..], more].concat();
         Grants::of(access, &owner.user, &roles).allow(Right::Read, Kind::Topic, topic)
     };
-    // The owner of a token gains nothing from a local user of its name. Only a token has roles here.
+    // A token gains nothing from a local user of its name. Only tokens give an owner roles.
     let may_be_token = owner.created_ms.is_none() || !owner.roles.is_empty();
     let is_other = may_be_token && user.is_some_and(|user| user.is_local());
     may_read(user.map_or(&[], |user| &user.roles)) && (!is_other || may_read(&[OTHER_USER.into()]))
