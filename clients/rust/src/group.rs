@@ -228,6 +228,9 @@ impl GroupConsumer {
             self.processed.remove(&key);
             pending.insert(key, CommitOffset { offset, metadata });
         }
+        for key in pending.keys() {
+            self.partitions.entry(key.clone()).and_modify(|it| it.has_commit = true);
+        }
         self.flush(pending).await
     }
 

@@ -24,6 +24,8 @@ pub(super) struct AssignedPartition {
     /// The next offset to read; `None` until it is looked up.
     pub(super) next: Option<u64>,
     pub(super) paused: bool,
+    /// Whether the application has committed an offset, which the start offset must not replace.
+    pub(super) has_commit: bool,
     /// Whether the partition is currently being fetched.
     open: bool,
     /// Whether the partition will be released when the application requests the next event.
@@ -140,10 +142,12 @@ impl GroupConsumer {
                 Ok(offset) => {
                     partition.next = Some(offset);
                     self.to_open.push(key.clone());
-                    self.shared.update(|state| {
-                        state.pending.entry(key).or_insert(offset.into());
-                        state.urgent = true;
-                    });
+                    if !partition.has_commit {
+                        self.shared.update(|state| {
+                            state.pending.entry(key).or_insert(offset.into());
+                            state.urgent = true;
+                        });
+                    }
                 }
                 Err(error) => result = self.schedule_retry(key, error),
             }
@@ -202,4 +206,47 @@ pub(super) async fn join_lookup<T>(lookup: &mut Option<JoinHandle<T>>) -> T {
         }
     }
     std::future::pending().await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use futures_util::FutureExt as _;
+    use tokio::sync::{mpsc, watch};
+
+    use super::*;
+    use crate::group::shared::{MemberAssignment, Shared};
+    use crate::{Client, ConsumerOptions, GroupOptions, Options};
+
+    #[tokio::test]
+    async fn a_start_offset_does_not_replace_a_commit() {
+        let bootstrap = vec!["127.0.0.1:1".to_owned()];
+        let client = Client::new(Options { bootstrap, ..Options::default() }).unwrap();
+        let keys: [PartitionKey; 2] = [0, 1].map(|number| ("t".into(), number));
+        let (_member, assignments) = watch::channel(MemberAssignment::default());
+        let mut group = GroupConsumer {
+            consumer: client.consumer(ConsumerOptions::default()).unwrap(),
+            client,
+            options: GroupOptions::default(),
+            shared: Shared::new(),
+            assignments,
+            errors: mpsc::channel(1).1,
+            last_error: None,
+            incarnation: 0,
+            applied_version: 0,
+            partitions: keys.clone().map(|key| (key, AssignedPartition::default())).into(),
+            to_open: Vec::new(),
+            to_look_up: Vec::new(),
+            lookup: None,
+            retries: (Vec::new(), Instant::now()),
+            last_returned: None,
+            processed: BTreeMap::new(),
+        };
+        let offset = v1::GroupOffset { topic: "t".to_owned(), offset: 20, ..Default::default() };
+        assert!(group.commit_offsets(vec![offset]).now_or_never().is_none());
+        assert_eq!(group.shared.state().pending.remove(&keys[0]), Some(20.into()));
+        group.apply_start_offsets(keys.clone().map(|key| (key, Ok(10))).into()).unwrap();
+        assert_eq!(group.shared.state().pending, [(keys[1].clone(), 10.into())].into());
+    }
 }
