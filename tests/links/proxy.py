@@ -78,7 +78,7 @@ def check_rejections(folder: Path) -> None:
         create_queue(cluster, "in", "attempts_max=1")
         send(cluster, "in", [str(n) for n in range(200)])
         link.run().await_problem("paused: HTTP status 400")
-        until("probes", lambda: len(endpoint.requests) >= 22)
+        until("retries", lambda: len(endpoint.requests) > 200)
         status = 204
         link.await_idle()
         equal(count(cluster, "in.dead"), 4)

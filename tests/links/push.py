@@ -299,6 +299,34 @@ def check_refused_run(folder):
             until("the good messages", lambda: endpoint.bodies("a").count(b"good") >= 50)
 
 
+def check_invalid_runs(folder):
+    """Runs of invalid messages do not hold up valid ones, also in a topic without keys."""
+    bodies = [f"{kind}-{n}" for kind in ("bad", "good", "bad", "good") for n in range(50)]
+
+    def respond(path, _headers, body):
+        return 204 if body.startswith(b"good") else int(path[-3:])
+
+    with (
+        Cluster(folder / "cluster", 1) as cluster,
+        Endpoint(folder, respond) as endpoint,
+    ):
+        cluster.command("topic", "create", "in", "--partitions=1")
+        cluster.command("produce", "in", data="\n".join(bodies))
+        text = endpoint.table("t422", topic='"in"', **{"from": '"earliest"'})
+        for name in "q400", "q422":
+            create_queue(cluster, name)
+            send(cluster, name, bodies)
+            text += endpoint.table(name, queue=f'"{name}"')
+        with Link(folder, text, cluster).run():
+            until("requests", lambda: len(endpoint.bodies("t422")) == len(bodies))
+            for queue in "link.t422", "q400", "q422":
+                until(f"an empty {queue}", lambda queue=queue: count(cluster, queue) == 0)
+                until("dead letters", lambda queue=queue: count(cluster, f"{queue}.dead") == 100)
+        equal([it.decode() for it in endpoint.bodies("t422")], bodies)
+        equal(len(endpoint.bodies("q422")), len(bodies))
+        assert not any("kontiki-dlq-message-id" in it for _, it, _ in endpoint.requests)
+
+
 def check_invalid_outputs(folder):
     outputs = [b"x" * 5000]
     with (

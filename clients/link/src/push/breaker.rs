@@ -3,6 +3,9 @@
 //!
 //! A message whose failure does not count waits in its queue, so that others pass it. When several
 //! fail in a row, the breaker opens, and only one message at a time probes the endpoint.
+//!
+//! Rejections count at once and never open the breaker, because valid messages may follow any number
+//! of invalid ones. Only a streak of status 400, which can mean a wrong secret, follows the rule.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,7 +16,7 @@ use tokio::time::Instant;
 use super::endpoint::{Failure, Kind};
 use super::settle::Action;
 
-/// The breaker opens when this many different messages fail, or are rejected, in a row.
+/// An outage is suspected when this many different messages fail, or get status 400, in a row.
 const STREAK_MAX: u32 = 5;
 /// Maximum number of remembered messages. A forgotten one only gets more time.
 const FAILING_MAX: usize = 16_384;
@@ -38,8 +41,10 @@ pub(super) struct Breaker {
     succeeded: Option<Instant>,
     /// The number of messages that have failed for the first time since the last success.
     failures: u32,
-    /// The number of rejections since the last 2xx response.
+    /// The number of responses with status 400 since the last 2xx response.
     rejections: u32,
+    /// The time at which they reached [`STREAK_MAX`].
+    rejected_since: Option<Instant>,
     /// The messages whose last request has failed, by id.
     failing: HashMap<String, History>,
     pause: Option<Pause>,
@@ -69,6 +74,10 @@ impl Breaker {
 
     pub(super) fn is_open(&self) -> bool {
         self.pause.is_some()
+    }
+
+    pub(super) fn suspects_outage(&self) -> bool {
+        self.is_open() || self.rejected_since.is_some()
     }
 
     /// Returns the time from which a probe may start, if one is needed and none is running.
@@ -101,7 +110,7 @@ impl Breaker {
 
     /// Records a 2xx response, whose output can still be refused.
     pub(super) fn accepted(&mut self) {
-        self.rejections = 0;
+        (self.rejections, self.rejected_since) = (0, None);
     }
 
     /// Records a success. Only a probe's ends the pause, which the endpoint may have asked for.
@@ -116,7 +125,7 @@ impl Breaker {
         let (now, known) = (Instant::now(), self.failing.remove(message_id));
         // Earlier failures are no evidence if they could not count, or for a first rejection.
         let known = known.filter(|it| match failure.kind {
-            Kind::Rejected => it.kind == Some(Kind::Rejected),
+            Kind::Invalid | Kind::Rejected => it.kind == Some(Kind::Rejected),
             Kind::Failed | Kind::Refused => it.kind.is_some(),
             Kind::Unavailable => true,
         });
@@ -124,26 +133,33 @@ impl Breaker {
         let kind = kind.or(known.as_ref().and_then(|it| it.kind));
         let others_succeed = known.as_ref().is_some_and(|it| self.succeeded > Some(it.last));
         let (first, count) = known.map_or((now, 0), |it| (it.first, it.count));
-        let counts = others_succeed || now - first >= self.outage_max;
-        let streak = match failure.kind {
-            Kind::Rejected => increment(&mut self.rejections, !others_succeed),
-            Kind::Failed | Kind::Refused | Kind::Unavailable => {
-                increment(&mut self.failures, count == 0)
+        if matches!(failure.kind, Kind::Invalid | Kind::Rejected) {
+            self.pause.take_if(|_| attempt.is_probe);
+        } else {
+            self.failures = self.failures.saturating_add((count == 0).into());
+            if attempt.is_probe || count == 0 && self.failures >= STREAK_MAX {
+                self.open(attempt.is_probe, failure.retry_after);
             }
-        };
-        if attempt.is_probe || streak >= STREAK_MAX {
-            self.open(attempt.is_probe, failure.retry_after);
         }
         let reason = || failure.reason.clone();
+        let postpone = |doublings: u32| {
+            // Without jitter, so that one call postpones many messages.
+            let delay_ms = PAUSE_MS_MAX.min(PAUSE_MS_MIN << doublings.min(16));
+            Action::Postpone(Duration::from_millis(delay_ms).max(failure.retry_after))
+        };
         let action = match failure.kind {
-            Kind::Rejected if counts || streak < STREAK_MAX => return Action::Reject(reason()),
-            Kind::Failed if counts => Action::Fail(reason()),
-            Kind::Refused if others_succeed => Action::Fail(reason()),
-            Kind::Rejected | Kind::Failed | Kind::Refused | Kind::Unavailable => {
-                // Without jitter, so that one call postpones many messages.
-                let delay = Duration::from_millis(PAUSE_MS_MAX.min(PAUSE_MS_MIN << count.min(16)));
-                Action::Postpone(delay.max(failure.retry_after))
-            }
+            Kind::Invalid => return Action::Reject(reason()),
+            Kind::Rejected if others_succeed => return Action::Reject(reason()),
+            Kind::Rejected => match self.extend_rejections(now) {
+                // Longer than the streak has lasted, so that retries do not displace new messages.
+                Some(age) if age < self.outage_max => {
+                    postpone((age.as_millis() as u64 * 2 / PAUSE_MS_MIN + 1).ilog2())
+                }
+                Some(_) | None => return Action::Reject(reason()),
+            },
+            Kind::Failed | Kind::Refused if others_succeed => Action::Fail(reason()),
+            Kind::Failed if now - first >= self.outage_max => Action::Fail(reason()),
+            Kind::Failed | Kind::Refused | Kind::Unavailable => postpone(count),
         };
         if self.failing.len() >= FAILING_MAX {
             let mut times: Vec<Instant> = self.failing.values().map(|it| it.last).collect();
@@ -153,6 +169,12 @@ impl Breaker {
         let history = History { kind, first, last: now, count: count.saturating_add(1) };
         self.failing.insert(message_id.to_owned(), history);
         action
+    }
+
+    /// Counts a status 400. Returns the duration of the suspected outage, if there is one.
+    fn extend_rejections(&mut self, now: Instant) -> Option<Duration> {
+        self.rejections = self.rejections.saturating_add(1);
+        (self.rejections >= STREAK_MAX).then(|| now - *self.rejected_since.get_or_insert(now))
     }
 
     /// Opens the breaker. Requests that were already running do not lengthen its backoff.
@@ -165,12 +187,6 @@ impl Breaker {
         pause.until = pause.until.max(now + delay.max(retry_after));
         pause.is_probing &= !is_probe;
     }
-}
-
-/// Returns the length of a streak that a failure extends, or else 0.
-fn increment(streak: &mut u32, extends: bool) -> u32 {
-    *streak = streak.saturating_add(extends.into());
-    if extends { *streak } else { 0 }
 }
 
 #[cfg(test)]
@@ -223,14 +239,42 @@ mod tests {
             let ids = Vec::from_iter((0..20).map(|it| it.to_string()));
             for (number, id) in ids.iter().enumerate() {
                 assert_eq!(fail(&mut breaker, id, kind), kind == Kind::Rejected && number < 4);
-                assert_eq!(breaker.is_open(), number >= 4);
+                assert_eq!(breaker.suspects_outage(), number >= 4);
+                assert_eq!(breaker.is_open(), number >= 4 && kind != Kind::Rejected);
             }
             succeed(&mut breaker).await;
             for id in &ids[4..] {
                 assert_eq!(fail(&mut breaker, id, kind), kind != Kind::Unavailable);
-                assert!(!breaker.is_open(), "{kind:?}");
+                assert!(!breaker.suspects_outage(), "{kind:?}");
             }
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn invalid_messages_always_count_and_end_a_pause() {
+        let mut breaker = Breaker::new(HOUR);
+        assert!((0..5).all(|id| !fail(&mut breaker, &id.to_string(), Kind::Unavailable)));
+        assert!(breaker.is_open());
+        for id in 0..300 {
+            assert!(fail(&mut breaker, &id.to_string(), Kind::Invalid));
+            assert!(!breaker.suspects_outage());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_streak_of_rejections_is_timed_once() {
+        let (mut breaker, failure) = (Breaker::new(HOUR), Failure::new(Kind::Rejected, ""));
+        assert!((0..4).all(|id| fail(&mut breaker, &id.to_string(), Kind::Rejected)));
+        advance(HOUR).await;
+        for (elapsed_ms, delay_ms) in [(0, 500), (1_000, 2_000), (4_000, 8_000), (60_000, 30_000)] {
+            advance(Duration::from_millis(elapsed_ms)).await;
+            let attempt = breaker.begin();
+            let action = breaker.fail(&format!("after {elapsed_ms}"), attempt, &failure);
+            assert_eq!(action, Action::Postpone(Duration::from_millis(delay_ms)));
+        }
+        advance(HOUR).await;
+        assert!((4..300).all(|id| fail(&mut breaker, &id.to_string(), Kind::Rejected)));
+        assert!(breaker.suspects_outage());
     }
 
     #[tokio::test(start_paused = true)]
@@ -242,7 +286,7 @@ mod tests {
             succeed(&mut breaker).await;
             let counted = ids.iter().filter(|id| fail(&mut breaker, id, kind)).count();
             assert_eq!(counted, if kind == Kind::Rejected { 4 } else { 0 });
-            assert!(breaker.is_open());
+            assert!(breaker.suspects_outage());
         }
     }
 

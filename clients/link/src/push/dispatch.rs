@@ -50,7 +50,8 @@ type Posted = (IncomingMessage, Attempt, Result<Option<Reply>, Failure>);
 struct Dispatcher<'a> {
     link: &'a Arc<Push>,
     monitor: &'a Monitor,
-    /// Differs between processes, so that a queue with a single active consumer selects one.
+    /// Differs between processes, so that a queue with a single active consumer selects one. Nodes
+    /// recognize a link by its form, and then add [`FIRST_ID`](super::headers::FIRST_ID).
     consumer: String,
     /// `None` while the link must not deliver.
     queues: Option<Queues>,
@@ -114,6 +115,7 @@ pub(super) async fn run(
                 this.extend_leases();
                 // Not after each success, because each new problem is logged.
                 monitor.clear(|it| this.has_succeeded && [DELIVERY, SETTLE].contains(&it));
+                monitor.clear(|it| it == PAUSED && !this.breaker.suspects_outage());
                 this.has_reported = false;
             }
             () = sleep_until(wake.unwrap_or(this.checked)), if wake.is_some() => {}
@@ -228,7 +230,7 @@ impl<'a> Dispatcher<'a> {
     fn fail(&mut self, message: IncomingMessage, attempt: Attempt, failure: &Failure) {
         let (id, reason) = (&message.message_id, &failure.reason);
         let action = self.breaker.fail(id, attempt, failure);
-        if self.breaker.is_open() {
+        if self.breaker.suspects_outage() {
             self.monitor.report(PAUSED, Err::<(), _>(reason));
         } else if !matches!(action, Action::Reject(_)) {
             self.has_succeeded = false;

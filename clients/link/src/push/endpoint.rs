@@ -42,7 +42,9 @@ pub(super) struct Failure {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The endpoint blames the message, so a retry would fail too.
+    /// The endpoint blames the message's content, so a retry would fail too.
+    Invalid,
+    /// The endpoint blames the request, as many also do for a wrong secret.
     Rejected,
     /// Either can be at fault.
     Failed,
@@ -108,8 +110,7 @@ impl Endpoint {
     }
 
     fn headers(&self, message: &IncomingMessage) -> HeaderMap {
-        // A message gets a new id in each queue, so nodes record the first when they move it.
-        let first = headers::find(message, "kontiki.dlq.message-id").map(String::from_utf8_lossy);
+        let first = headers::find(message, headers::FIRST_ID).map(String::from_utf8_lossy);
         let id = format!("msg_{}", first.as_deref().unwrap_or(&message.message_id));
         let timestamp = now_ms() / 1_000;
         let signature = signature(&self.keys, &id, timestamp, &message.body);
@@ -140,7 +141,8 @@ async fn classify(response: Response) -> Result<(), Failure> {
     let _ = read_body(response, IGNORED_BYTES_MAX).await;
     let kind = match status {
         200..=299 => return Ok(()),
-        400 | 413 | 422 => Kind::Rejected,
+        413 | 422 => Kind::Invalid,
+        400 => Kind::Rejected,
         300..=399 | 401 | 403..=405 | 410 => Kind::Refused,
         429 | 503 => Kind::Unavailable,
         _ => Kind::Failed,

@@ -19,6 +19,9 @@ const SEPARATOR_BYTES: usize = 4;
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b',');
 /// The prefix of the headers that nodes set.
 const RESERVED: &str = "kontiki.";
+/// The header with a moved message's id in its first queue. For a link, nodes put another one
+/// before all headers, in which `_` and a hash of the cluster follow the id.
+pub(super) const FIRST_ID: &str = "kontiki.dlq.message-id";
 
 pub(super) fn find<'a>(message: &'a IncomingMessage, name: &str) -> Option<&'a [u8]> {
     message.headers.iter().find(|header| header.name == name)?.value.as_deref()
@@ -35,7 +38,8 @@ pub(super) fn of(message: &IncomingMessage) -> HeaderMap {
     let group = Some(message.group.as_bytes()).filter(|group| !group.is_empty());
     let group = group.map(|group| ("kontiki-group".to_owned(), group));
     // The node's headers come first, so that a sender's cannot displace them.
-    let mut own: Vec<&Header> = message.headers.iter().collect();
+    let is_for_link = |it: &&Header| it.name == FIRST_ID && value(it).contains(&b'_');
+    let mut own: Vec<&Header> = message.headers.iter().skip_while(is_for_link).collect();
     own.sort_by_key(|it| !it.name.starts_with(RESERVED));
     let exact = own.iter().map(|it| (exact_name(&it.name), value(it)));
     let (mut headers, mut bytes) = (HeaderMap::new(), 0);
