@@ -113,6 +113,8 @@ pub struct QueueStats {
     pub moving: u64,
     /// The part of `moving` that is parked, or has made no progress since the previous sample.
     pub stuck: u64,
+    /// Expired messages that a grace period keeps. They are in no other count.
+    pub held: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970.

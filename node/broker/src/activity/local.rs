@@ -231,6 +231,7 @@ fn queue_report(counts: &QueueCounts, outcomes: Outcomes) -> Queue {
         leased: counts.leased,
         scheduled: counts.scheduled,
         moving: counts.moving,
+        held: counts.held.unwrap_or(0),
         oldest_ms: counts.oldest_ms,
         stored,
         delivered,

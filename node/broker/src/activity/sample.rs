@@ -226,6 +226,7 @@ impl Sample {
             leased: queue.leased,
             scheduled: queue.scheduled,
             moving: queue.moving,
+            held: queue.held,
             stuck: if is_stalled { queue.moving } else { queue.parked },
             bytes: *bytes,
             oldest_ms: (queue.oldest_ms > 0).then_some(queue.oldest_ms),
