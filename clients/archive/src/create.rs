@@ -105,6 +105,7 @@ pub(crate) async fn create_as(
     };
     let copied = unless(interrupt, copy).await;
     cut.end().await;
+    draft.fenced_ms = cut.fenced_ms;
     draft.finish(copied).await
 }
 

@@ -35,6 +35,8 @@ pub(crate) struct Draft<'a> {
     header: &'a BeginBackupResponse,
     /// The cut that has replaced the one of `header`.
     later: Option<BeginBackupResponse>,
+    /// The [fence](Manifest::fenced_ms) of the last cut.
+    pub(crate) fenced_ms: Option<i64>,
     id: String,
     name_ms: i64,
     set: Option<Set>,
@@ -70,8 +72,17 @@ impl<'a> Draft<'a> {
         marker.started_ms = started_ms;
         let marker = marker.sign(set.clone(), None);
         let (name, (_, marker)) = (marker.original_name(), marker.seal());
-        let draft =
-            Self { target, header, later: None, id, name_ms, set, name, writes: Mutex::default() };
+        let draft = Self {
+            target,
+            header,
+            later: None,
+            fenced_ms: None,
+            id,
+            name_ms,
+            set,
+            name,
+            writes: Mutex::default(),
+        };
         if let Err(error) = target.put(&marker_path(&draft.name), marker.into()).await {
             if target.is_directory() {
                 draft.discard().await;
@@ -131,6 +142,7 @@ impl<'a> Draft<'a> {
         let header = self.later.as_ref().unwrap_or(self.header);
         let mut manifest = Manifest::new(self.id.clone(), header, shards);
         manifest.started_ms = (self.name_ms != header.time_ms).then_some(self.name_ms);
+        manifest.fenced_ms = self.fenced_ms;
         let (manifest, bytes) = manifest.sign(self.set.clone(), target.key()).seal();
         target.sync().await?;
         base::check_reused_files(target, &manifest).await?;

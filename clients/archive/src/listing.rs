@@ -1,6 +1,8 @@
 //! Lists the backups in a directory or bucket and selects one. A corrupt backup is never skipped in
 //! favor of an older one, which would silently lose the data in between.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 
 use crate::contents::Contents;
@@ -46,6 +48,9 @@ pub struct NewestBackup {
     /// Later backups without a manifest. An interrupted backup looks the same as one whose manifest
     /// was deleted, so callers should warn the user.
     pub incomplete: Vec<String>,
+    /// The other clusters that have backups in the target. The user may have meant one of them, so
+    /// callers should warn.
+    pub other_clusters: BTreeSet<String>,
 }
 
 impl ListedBackup {
@@ -111,12 +116,31 @@ pub(crate) async fn latest_ms(target: &Target, contents: &Contents) -> Result<Op
 }
 
 /// Lists all backups in a directory or bucket, oldest first, including incomplete and corrupt ones.
-/// Their manifests have totals instead of files.
+/// Their manifests have totals instead of files. A fenced cluster's backup is as old as its fence.
 ///
 /// # Errors
 /// The target can't be listed.
 pub async fn list(target: &Target) -> Result<Vec<ListedBackup>, Error> {
-    inspect_all(target, &Contents::read(target).await?).await
+    Ok(order_by_data(inspect_all(target, &Contents::read(target).await?).await?))
+}
+
+/// Moves the backups of fenced clusters back to the times of their fences, so that those of the new
+/// primary follow them. Each cluster's own backups keep their order, whatever its clock says.
+fn order_by_data(all: Vec<ListedBackup>) -> Vec<ListedBackup> {
+    let mut last_keys = BTreeMap::<String, (String, i64)>::new();
+    let mut keyed = Vec::from_iter(all.into_iter().map(|backup| {
+        let mut key = backup.sort_key();
+        if let BackupState::Complete(manifest) = &backup.state {
+            let last = last_keys.entry(manifest.cluster_id.clone()).or_default();
+            if let Some(time_ms) = manifest.fenced_ms {
+                key = (format_timestamp(time_ms), time_ms).min(key).max(last.clone());
+            }
+            last.clone_from(&key);
+        }
+        (key, backup)
+    }));
+    keyed.sort_by(|one, other| one.0.cmp(&other.0));
+    keyed.into_iter().map(|(_, backup)| backup).collect()
 }
 
 pub(crate) async fn inspect_all(
@@ -157,7 +181,11 @@ pub async fn newest(target: &Target) -> Result<NewestBackup, Error> {
         };
         match state {
             BackupState::Complete(manifest) => {
-                return Ok(NewestBackup { name, manifest, incomplete });
+                let other_clusters = BTreeSet::from_iter(all.into_iter().filter_map(|it| {
+                    let BackupState::Complete(older) = it.state else { return None };
+                    Some(older.cluster_id).filter(|id| *id != manifest.cluster_id)
+                }));
+                return Ok(NewestBackup { name, manifest, incomplete, other_clusters });
             }
             BackupState::Incomplete => incomplete.extend(is_named_as_backup.then_some(name)),
             BackupState::Corrupt(reason) => {

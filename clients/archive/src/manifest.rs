@@ -16,8 +16,8 @@ use crate::file::{self, hex_digest};
 
 /// Version of the backup format. A release reads all versions up to its own, so a backup has the
 /// oldest format with its fields. Format 2 adds indexes, sets and encryption. Format 3 adds
-/// `started_ms`, `composed` and `hashes`.
-const FORMAT: u32 = 3;
+/// `started_ms`, `composed` and `hashes`. Format 4 adds `fenced_ms`.
+const FORMAT: u32 = 4;
 /// The start of the error for a manifest of a later release, which is not damaged.
 pub(crate) const UNSUPPORTED: &str = "unsupported format";
 
@@ -36,6 +36,9 @@ pub struct Manifest {
     /// earlier backup has a later time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_ms: Option<i64>,
+    /// The time since which the data had not changed, if a planned switch had fenced the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fenced_ms: Option<i64>,
     /// Kontiki version that created the backup.
     pub version: String,
     /// The feature level of the cluster.
@@ -195,6 +198,7 @@ impl Manifest {
             cluster_id: response.cluster_id.clone(),
             time_ms: response.time_ms,
             started_ms: None,
+            fenced_ms: None,
             version: response.version.clone(),
             feature_level: response.feature_level,
             paused_ms: response.paused_ms,
@@ -214,8 +218,10 @@ impl Manifest {
         let shares_rows = |shard: &ShardFiles| {
             shard.composed.is_some() || shard.files.iter().any(|file| file.hashes.is_some())
         };
-        if self.started_ms.is_some() || self.shards.iter().any(shares_rows) {
+        if self.fenced_ms.is_some() {
             self.format = FORMAT;
+        } else if self.started_ms.is_some() || self.shards.iter().any(shares_rows) {
+            self.format = 3;
         }
         (self.set, self.key_id) = (set, key.map(|key| key.id().to_string()));
         self.hmac = key.map(|key| key.sign(Purpose::BackupManifest, &self.signed_bytes()));
@@ -407,7 +413,7 @@ mod tests {
             |text: &str| Manifest::read(text.as_bytes()).expect_err("the manifest is corrupt");
         assert_eq!(read_error(&text.replace("\"rows\": 10", "\"rows\": 11")), "checksum mismatch");
         assert!(!read_error(&text[..text.len() / 2]).is_empty());
-        let newer = text.replace("\"format\": 1", "\"format\": 4");
-        assert!(read_error(&newer).contains("reads up to 3"), "{}", read_error(&newer));
+        let newer = text.replace("\"format\": 1", "\"format\": 5");
+        assert!(read_error(&newer).contains("reads up to 4"), "{}", read_error(&newer));
     }
 }

@@ -102,3 +102,36 @@ async fn a_backdated_or_swapped_manifest_is_corrupt_with_the_key() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_fenced_backup_is_as_old_as_its_fence_but_follows_those_of_its_own_cluster() {
+    let (_dir, target) = target(&[]).await;
+    // The cluster, the times of the backup and the fence, and the time of the newest backup then.
+    let steps = [
+        ("new", 1_000, None, 1_000),
+        ("old", 5_000, None, 5_000),
+        ("old", 6_000, Some(4_000), 6_000),
+        ("new", 7_000, None, 7_000),
+        ("old", 8_000, Some(4_000), 7_000),
+        ("new", 10_000, Some(9_000), 10_000),
+        ("old", 11_000, Some(4_000), 10_000),
+        // The second switch is undone.
+        ("new", 12_000, None, 12_000),
+    ];
+    for (cluster, time_ms, fenced_ms, expected_ms) in steps {
+        let mut it = Manifest::read(&manifest(time_ms)).unwrap();
+        (it.cluster_id, it.fenced_ms) = (cluster.to_owned(), fenced_ms);
+        let (it, bytes) = it.sign(None, None).seal();
+        assert_eq!(it.format, if fenced_ms.is_some() { 4 } else { 1 });
+        target.put(&path(&it.original_name()), bytes.into()).await.unwrap();
+        let NewestBackup { manifest, other_clusters, .. } = newest(&target).await.unwrap();
+        assert_eq!(manifest.time_ms, expected_ms);
+        assert_eq!(other_clusters.len(), usize::from(time_ms > 1_000));
+        assert!(!other_clusters.contains(&manifest.cluster_id));
+    }
+    target.put(&path("19700101T000013Z-cccccccc"), "{".into()).await.unwrap();
+    let mut late = Manifest::read(&manifest(14_000)).unwrap();
+    (late.cluster_id, late.fenced_ms) = ("old".to_owned(), Some(4_000));
+    target.put(&path(&late.original_name()), late.seal().1.into()).await.unwrap();
+    assert!(matches!(newest(&target).await, Err(Error::Corrupt(_))), "it may be the primary's");
+}

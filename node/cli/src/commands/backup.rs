@@ -178,6 +178,7 @@ async fn finish(
     if manifest.key_id.is_none() {
         warn_of_unencrypted_backup(admin, name).await;
     }
+    warn_of_fence(name, manifest);
     let mut document = manifest_json(name, manifest);
     let mut note = format!("; writes paused for {} ms", manifest.paused_ms);
     if let Some(keep) = keep {
@@ -213,12 +214,32 @@ async fn warn_of_unencrypted_backup(admin: &Admin, name: &str) {
     }
 }
 
+fn warn_of_fence(name: &str, manifest: &Manifest) {
+    if let Some(time) = manifest.fenced_ms.map(output::format_time) {
+        output::notice(&format!(
+            "warning: a planned switch fenced cluster {} at {time}, so backup {name} has no later \
+             writes: those are only in the backups of the new primary",
+            manifest.cluster_id
+        ));
+    }
+}
+
 /// Returns the requested backup name, or that of the newest backup that has a manifest.
 async fn resolve_backup_name(target: &Target, requested: Option<String>) -> Result<String, Error> {
     if let Some(name) = requested {
         return Ok(name);
     }
-    let NewestBackup { name, incomplete, .. } = kontiki_archive::newest(target).await?;
+    let NewestBackup { name, manifest, incomplete, other_clusters } =
+        kontiki_archive::newest(target).await?;
+    if !other_clusters.is_empty() {
+        output::notice(&format!(
+            "warning: using {name} of cluster {}, but {target} also has backups of {}: see \
+             `kontiki backup list`, and select another with --backup",
+            manifest.cluster_id,
+            Vec::from_iter(other_clusters).join(", ")
+        ));
+    }
+    warn_of_fence(&name, &manifest);
     for later in incomplete {
         output::notice(&format!(
             "warning: using {name}, because the later backup {later} has no manifest: it is still \
@@ -253,7 +274,8 @@ fn properties(manifest: &Manifest) -> String {
     let key = manifest.key_id.as_ref().map(|id| format!(", encrypted with key {id}"));
     let time = output::format_time(manifest.time_ms);
     let time = manifest.started_ms.map(|_| format!(", taken at {time}"));
-    incremental.into_iter().chain(key).chain(time).collect()
+    let fence = manifest.fenced_ms.map(|at| format!(", fenced since {}", output::format_time(at)));
+    incremental.into_iter().chain(key).chain(time).chain(fence).collect()
 }
 
 fn manifest_json(name: &str, manifest: &Manifest) -> Value {
@@ -262,6 +284,7 @@ fn manifest_json(name: &str, manifest: &Manifest) -> Value {
         "state": "complete",
         "cluster_id": manifest.cluster_id,
         "time_ms": manifest.time_ms,
+        "fenced_ms": manifest.fenced_ms,
         "version": manifest.version,
         "shards": manifest.shards.len().saturating_sub(1),
         "rows": manifest.rows(),
