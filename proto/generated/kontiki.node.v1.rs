@@ -1099,6 +1099,9 @@ pub mod activity_part {
         /// Not set by earlier releases.
         #[prost(message, optional, tag = "12")]
         pub progress: ::core::option::Option<Progress>,
+        /// Expired messages that a grace period keeps. Not set by earlier releases.
+        #[prost(uint64, tag = "13")]
+        pub held: u64,
     }
     /// The recent outcomes of a queue's deliveries. `kontiki_queues::Outcomes` describes the fields.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

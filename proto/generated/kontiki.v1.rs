@@ -362,6 +362,9 @@ pub enum SwitchStep {
     /// For the primary: accept writes again. Send it only after REFUSE has succeeded: the primary
     /// cannot check that, and both clusters could otherwise accept writes.
     Lift = 4,
+    /// For the primary: record that the standby is promoted, after which LIFT fails. Optional, and
+    /// requires feature level 11.
+    Finish = 5,
 }
 impl SwitchStep {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -375,6 +378,7 @@ impl SwitchStep {
             Self::Accept => "SWITCH_STEP_ACCEPT",
             Self::Refuse => "SWITCH_STEP_REFUSE",
             Self::Lift => "SWITCH_STEP_LIFT",
+            Self::Finish => "SWITCH_STEP_FINISH",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -385,6 +389,7 @@ impl SwitchStep {
             "SWITCH_STEP_ACCEPT" => Some(Self::Accept),
             "SWITCH_STEP_REFUSE" => Some(Self::Refuse),
             "SWITCH_STEP_LIFT" => Some(Self::Lift),
+            "SWITCH_STEP_FINISH" => Some(Self::Finish),
             _ => None,
         }
     }
@@ -946,7 +951,8 @@ pub struct ExportDefinitionsResponse {
 pub struct PlanDefinitionsRequest {
     #[prost(string, repeated, tag = "1")]
     pub definitions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Also delete the objects in this scope that have no definition. Absent: delete none.
+    /// Also delete the objects in this scope that have no definition. Regardless of this field,
+    /// an owner's rules, bindings and permissions without a definition are deleted.
     #[prost(message, optional, tag = "2")]
     pub prune: ::core::option::Option<DefinitionScope>,
 }
@@ -959,6 +965,23 @@ pub struct PlanDefinitionsResponse {
     /// At most 100.
     #[prost(message, repeated, tag = "2")]
     pub errors: ::prost::alloc::vec::Vec<DefinitionError>,
+    /// Every object of the owner that has no definition, and that remains after the changes.
+    #[prost(message, repeated, tag = "3")]
+    pub left_behind: ::prost::alloc::vec::Vec<DefinitionNote>,
+    /// The existing objects that the changes open to more users, and to whom. Beyond 1,000 notes, the
+    /// last one says that the list is incomplete.
+    #[prost(message, repeated, tag = "4")]
+    pub opened: ::prost::alloc::vec::Vec<DefinitionNote>,
+}
+/// A consequence of a plan for an object that exists afterwards.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DefinitionNote {
+    /// The kind and identity of the object, such as "topic cards".
+    #[prost(string, tag = "1")]
+    pub object: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub detail: ::prost::alloc::string::String,
 }
 /// The creation, update or deletion of one object.
 #[non_exhaustive]
@@ -12643,6 +12666,18 @@ pub struct AlterUserLimitsRequest {
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterUserLimitsResponse {}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetUserOriginRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Local or external. A user that has a password cannot be external.
+    #[prost(enumeration = "UserOrigin", tag = "2")]
+    pub origin: i32,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetUserOriginResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserRequest {
     #[prost(string, tag = "1")]
@@ -12809,6 +12844,44 @@ pub mod list_rules_response {
         /// Creation time, in milliseconds since 1970.
         #[prost(int64, tag = "3")]
         pub created_ms: i64,
+    }
+}
+/// Determines whether a token with a user's name gets the user's roles and virtual host permissions.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UserOrigin {
+    /// The node runs an older release.
+    Unspecified = 0,
+    /// It does not. Setting a password makes a user local.
+    Local = 1,
+    /// It does. A user that is created without a password is external.
+    External = 2,
+    /// The user may have lost a password in a restore. From feature level 11, it counts as local.
+    Unknown = 3,
+}
+impl UserOrigin {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "USER_ORIGIN_UNSPECIFIED",
+            Self::Local => "USER_ORIGIN_LOCAL",
+            Self::External => "USER_ORIGIN_EXTERNAL",
+            Self::Unknown => "USER_ORIGIN_UNKNOWN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "USER_ORIGIN_UNSPECIFIED" => Some(Self::Unspecified),
+            "USER_ORIGIN_LOCAL" => Some(Self::Local),
+            "USER_ORIGIN_EXTERNAL" => Some(Self::External),
+            "USER_ORIGIN_UNKNOWN" => Some(Self::Unknown),
+            _ => None,
+        }
     }
 }
 /// A permission on a resource.

@@ -79,8 +79,12 @@ calls! {
     cluster_client Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     /// Returns the queues, groups, subscriptions and transactions that need attention.
     cluster_client Always diagnose(DiagnoseRequest) -> DiagnoseResponse;
-    /// Like [`Admin::describe_queue`], and reports the usage of the queue's limits.
+    /// Like [`Admin::describe_queue`], and reports held messages and the usage of the queue's limits.
     queue_client Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
+    /// Like [`Admin::list_queues`], and counts held messages.
+    queue_client Always list_queues(ListQueuesRequest) -> ListQueuesResponse;
+    /// Like [`Admin::begin_backup`], and reports whether a planned switch has fenced the cluster.
+    backup_client Always begin_backup(BeginBackupRequest) -> BeginBackupResponse;
     /// Selects the replica moves that the cluster starts by itself.
     cluster_client Always set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
     /// Starts moving a partition, a queue or an event store to another shard.

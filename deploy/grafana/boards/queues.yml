@@ -177,4 +177,5 @@ panels:
       leased: 'sum(kontiki_broker_queue_leased{@})'
       scheduled: 'sum(kontiki_broker_queue_scheduled{@})'
       moving: 'sum(kontiki_broker_queue_moving{@})'
+      held: 'sum(kontiki_broker_queue_held{@})'
     runbook: waiting-messages

@@ -20,7 +20,7 @@ pub struct Grace {
     /// The end, in milliseconds since 1970.
     #[n(0)]
     pub until_ms: i64,
-    /// The bits of the [`Limit`]s that apply again, because they were lowered during the period.
+    /// The bits of the [`Limit`]s that apply anyway, usually because they were lowered meanwhile.
     #[n(1)]
     lowered: u8,
     /// Whether a queue delivers its restored messages although they have expired.

@@ -165,7 +165,7 @@ pub type QueueEnds = BTreeMap<PartitionId, Offset>;
 
 /// The data with which a restore starts a new [`Era`]: a period whose ids are distinct from those
 /// issued before the restore.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct NewEra {
     /// The id of the era (the period until the next restore). In a command to the catalog it is a
     /// proposal; data shards get the catalog's final choice.
@@ -177,6 +177,13 @@ pub struct NewEra {
     /// The end of the [grace period](crate::grace); `None` below its feature level.
     #[n(2)]
     pub grace_until_ms: Option<i64>,
+    /// Whether the backup's leases use up no attempt. This field and the next require the feature
+    /// level [`RESTORED_LEASES`](crate::level::FeatureLevel::RESTORED_LEASES).
+    #[cbor(n(3), with = "crate::codec::unset", has_nil)]
+    pub interrupts_leases: bool,
+    /// Whether the data is current, because a planned switch has just fenced its cluster.
+    #[cbor(n(4), with = "crate::codec::unset", has_nil)]
+    pub is_planned: bool,
 }
 
 impl RestoreCommand {

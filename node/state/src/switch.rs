@@ -44,6 +44,10 @@ pub enum Phase {
     /// No shard accepts writes, so a backup whose catalog has this phase has all of them.
     #[n(1)]
     Fenced,
+    /// The standby is promoted, so the fence is permanent. Requires the feature level
+    /// [`RESTORED_LEASES`](crate::catalog::FeatureLevel::RESTORED_LEASES).
+    #[n(4)]
+    Finished,
     /// Some data shards may still refuse writes.
     #[n(2)]
     Lifting,
@@ -80,6 +84,8 @@ impl Fence {
             format!("switch {number} has replaced switch {}: repeat the command", self.number)
         } else if is_same && *phase >= Phase::Lifting && self.phase < Phase::Lifting {
             format!("switch {number} was undone")
+        } else if *phase == Phase::Finished && (!is_same || self.phase > *phase) {
+            format!("cluster {standby} has taken over, so this cluster must stay fenced")
         } else {
             return Ok(!is_same || self.phase > *phase);
         };

@@ -64,7 +64,14 @@ impl Standby {
             sleep(pause).await;
             pause = PAUSE_MAX.min(2 * pause);
         }
-        let old = standby::describe(&self.standby).await?.backup.unwrap_or_default().cluster_id;
+        let state = standby::describe(&self.standby).await?;
+        let (new, old) = (status(&state)?, state.backup.unwrap_or_default().cluster_id);
+        // The switch is complete without this step. The old primary may be gone, or too old for it.
+        let (admin, number) = (self.primary.admin(), new.decided_number);
+        let finish = take_step(&admin, SwitchStep::Finish, number, &old, &new);
+        if !matches!(timeout(PRIMARY_TIMEOUT, Box::pin(finish)).await, Ok(Ok(()))) {
+            notice("the old primary has not recorded the end of the switch: ignore its advice");
+        }
         Ok(format!("Promoted the standby; it has all writes of cluster {old}, which stays fenced"))
     }
 
@@ -95,10 +102,10 @@ impl Standby {
             attempts.failing_since = None;
         }
         notice("fencing the primary");
-        take_step(&primary, SwitchStep::Fence, number, &old, &new).await?;
+        take_step(&primary, SwitchStep::Fence, number, &old.cluster_id, &new).await?;
         notice("the primary is fenced; applying the final backup");
         self.copy(attempts).await?;
-        take_step(&self.standby, SwitchStep::Accept, number, &old, &new).await?;
+        take_step(&self.standby, SwitchStep::Accept, number, &old.cluster_id, &new).await?;
         let backup = standby::describe(&self.standby).await?.backup.unwrap_or_default();
         Ok(standby::promote(&self.standby, &backup).await?)
     }
@@ -152,8 +159,9 @@ impl Standby {
         let (old, new) = (status(&standby::describe(&primary).await?)?, status(&state)?);
         check_primary(&state, &old.cluster_id)?;
         if old.fenced_for == new.cluster_id {
-            take_step(&self.standby, SwitchStep::Refuse, old.fence_number, &old, &new).await?;
-            take_step(&primary, SwitchStep::Lift, old.fence_number, &old, &new).await?;
+            take_step(&self.standby, SwitchStep::Refuse, old.fence_number, &old.cluster_id, &new)
+                .await?;
+            take_step(&primary, SwitchStep::Lift, old.fence_number, &old.cluster_id, &new).await?;
             return Ok("Undid the switch; the primary accepts writes again".to_owned());
         }
         Err(Error::Conflict(match old.fenced_for.as_str() {
@@ -177,12 +185,12 @@ async fn take_step(
     admin: &Admin,
     step: SwitchStep,
     number: u64,
-    primary: &SwitchStatus,
+    primary_id: &str,
     standby: &SwitchStatus,
 ) -> Result<(), Error> {
     let mut request = SwitchPrimaryRequest::default();
     (request.step, request.number) = (step.into(), number);
-    request.primary_id.clone_from(&primary.cluster_id);
+    primary_id.clone_into(&mut request.primary_id);
     request.standby_id.clone_from(&standby.cluster_id);
     admin.latest().switch_primary(request).await?;
     Ok(())

@@ -37,7 +37,12 @@ class TopicInfo:
 
 @dataclass(frozen=True)
 class QueueInfo:
-    """A queue's settings, and its numbers of messages and consumers."""
+    """A queue's settings, and its numbers of messages and consumers.
+
+    Attributes:
+        held: Expired messages that a grace period keeps after a restore. They are not delivered,
+            and are in no other count.
+    """
 
     name: str
     id: int
@@ -46,6 +51,7 @@ class QueueInfo:
     leased: int
     scheduled: int
     consumers: int
+    held: int = 0
 
 
 @dataclass(frozen=True)
@@ -125,9 +131,8 @@ class AsyncAdminCalls:
         q = await self._connection.call_async(
             "Queue/DescribeQueue", request, queue_pb2.DescribeQueueResponse, idempotent=True
         )
-        return QueueInfo(
-            q.queue, q.queue_id, dict(q.settings), q.available, q.leased, q.scheduled, q.consumers
-        )
+        counts = (q.available, q.leased, q.scheduled, q.consumers, q.held)
+        return QueueInfo(q.queue, q.queue_id, dict(q.settings), *counts)
 
     async def delete_queue(self, name: str, *, missing_ok: bool = False) -> None:
         """Deletes a queue and its messages."""

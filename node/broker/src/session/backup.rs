@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_access::{Kind, Right};
+use kontiki_cluster::Problem;
 use kontiki_cluster::backup::{
     BackupContents, BackupId, BackupInfo, BackupPartStream, KnownRange, Progress, RestoreStatus,
     Row, Standby, Switch, SwitchStatus, SwitchStep,
@@ -195,6 +196,13 @@ impl Session {
         let missing =
             all.iter().filter(|(right, kind, _)| !self.client().allowed(*right, *kind, ""));
         missing.map(|(.., name)| (*name).to_owned()).collect()
+    }
+
+    /// Returns the notice about a running grace period. As with
+    /// [`describe_grace`](Self::describe_grace), this needs no permission.
+    #[must_use]
+    pub fn grace_notice(&self) -> Option<Problem> {
+        self.cluster.grace_notice()
     }
 
     /// Takes one step of a planned switch from a primary to its standby.

@@ -67,6 +67,9 @@ async fn everything_is_kept_and_reported_until_an_operator_or_low_disk_space_end
         assert_eq!(Box::pin(kept(&node)).await, [true; 4]);
         assert!(node.receive("q", 1, 0).await.is_empty());
         assert!(node.metric("grace_remaining_seconds") > 86_000);
+        let queue = node.session.describe_queue("q").await.unwrap();
+        assert_eq!((queue.totals.sent, queue.held, queue.available + queue.scheduled), (1, 1, 0));
+        assert!(node.session.grace_notice().is_some());
         let periods = node.session.describe_grace("").await.unwrap().periods;
         let losses: Vec<_> = periods.iter().map(|it| (&*it.name, it.expiring)).collect();
         assert_eq!(losses, [("delay", 0), ("q", 1), (STORE, 3), ("t", 2), ("unused", 0)]);
@@ -79,6 +82,7 @@ async fn everything_is_kept_and_reported_until_an_operator_or_low_disk_space_end
         }
         sweep().await;
         assert_eq!(Box::pin(kept(&node)).await, [false; 4]);
+        assert_eq!(node.session.describe_queue("q").await.unwrap().held, 0);
         alter(&node, "a", age(0)).await;
         assert_eq!(found(&node, stream("a")).await, "");
         assert_eq!(node.metric("grace_remaining_seconds"), 0);

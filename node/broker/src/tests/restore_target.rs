@@ -5,7 +5,7 @@ use std::time::Duration;
 use kontiki_cluster::backup::Standby;
 use kontiki_records::{Compression, Producer};
 use kontiki_state::era::Era;
-use kontiki_state::restore::{NewEra, QueueEnds, RestoreCommand};
+use kontiki_state::restore::{NewEra, RestoreCommand};
 use kontiki_state::settings::Overrides;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::memory::Disk;
@@ -142,7 +142,7 @@ async fn shards_finish_a_restore_that_was_interrupted_after_the_catalog() {
         }
     }
     let (core, parts) = (new.broker.node(), stored.parts[&ShardId::CATALOG].len() as u64);
-    let era = NewEra { era: Era::at(core.time_ms()), ends: QueueEnds::new(), grace_until_ms: None };
+    let era = NewEra { era: Era::at(core.time_ms()), ..NewEra::default() };
     let finish = RestoreCommand::Finish { backup, parts, era: Some(era) };
     core.call_restore(ShardId::CATALOG, finish, Vec::new(), core.default_deadline()).await.unwrap();
     tokio::time::sleep(Duration::from_secs(5)).await;

@@ -32,7 +32,11 @@ pub(crate) async fn describe(session: &Session, changes: &mut [Change]) {
 async fn count(session: &Session, definition: &Definition) -> Option<String> {
     if let Definition::Queue(queue) = definition {
         let it = session.describe_queue(&queue.name()).await.ok()?;
-        return Some(format!("messages: {}", it.available + it.leased + it.scheduled + it.moving));
+        let messages = it.available + it.leased + it.scheduled + it.moving;
+        return Some(match it.held {
+            0 => format!("messages: {messages}"),
+            held => format!("messages: {messages}, and {held} that a grace period holds"),
+        });
     }
     let Definition::Topic(topic) = definition else { return None };
     let partitions = session.describe_topic(&topic.name()).await.ok()?.partitions;

@@ -259,6 +259,7 @@ async fn switch_primary(
         Ok(v1::SwitchStep::Accept) => SwitchStep::Accept,
         Ok(v1::SwitchStep::Refuse) => SwitchStep::Refuse,
         Ok(v1::SwitchStep::Lift) => SwitchStep::Lift,
+        Ok(v1::SwitchStep::Finish) => SwitchStep::Finish,
         Ok(_) | Err(_) => return Err(Error::invalid("step", request.step, "a SwitchStep")),
     };
     let (primary, standby) = (request.primary_id, request.standby_id);
@@ -292,6 +293,7 @@ fn begin_response(begun: BackupInfo) -> v1::BeginBackupResponse {
         backup_id: begun.backup.0.to_vec().into(),
         cluster_id: begun.cluster_id,
         time_ms: begun.time_ms,
+        fenced_ms: begun.fenced_ms,
         feature_level: begun.feature_level.0,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         paused_ms: u32::try_from(begun.paused.as_millis()).unwrap_or(u32::MAX),

@@ -21,6 +21,7 @@ pub(crate) struct Status {
     trend: Trend,
     scheduled: u64,
     moving: u64,
+    held: u64,
     consumers: u32,
     bytes: Option<MessageBytes>,
 }
@@ -77,8 +78,8 @@ pub(crate) async fn statuses(host: &VirtualHost) -> Result<Statuses> {
         known.extend(page.into_iter().filter_map(|one| {
             let (counts, trend) = one.counts.zip(one.trend)?;
             let (scheduled, consumers) = (counts.scheduled, counts.consumers);
-            let (moving, bytes) = (counts.moving, one.message_bytes);
-            Some((one.queue_id, Status { trend, scheduled, moving, consumers, bytes }))
+            let (moving, held, bytes) = (counts.moving, counts.held, one.message_bytes);
+            Some((one.queue_id, Status { trend, scheduled, moving, held, consumers, bytes }))
         }));
         let Some(last) = last else { break };
         list.after = last;
@@ -115,6 +116,7 @@ pub(crate) async fn get(call: &RequestContext, host: &str, name: &str) -> Result
             trend: it.trend,
             scheduled: it.scheduled,
             moving: it.moving,
+            held: it.held,
             consumers: it.consumers,
             bytes: it.message_bytes,
         });
@@ -158,7 +160,7 @@ pub(crate) fn definition(host: &VirtualHost, queue: &Queue) -> Value {
 async fn stream_status(host: &VirtualHost, stream: &Queue) -> Option<Status> {
     let (messages, _) = Box::pin(host.counts(stream)).await.ok()?;
     let trend = Trend::constant(messages.into());
-    Some(Status { trend, scheduled: 0, moving: 0, consumers: 0, bytes: None })
+    Some(Status { trend, scheduled: 0, moving: 0, held: 0, consumers: 0, bytes: None })
 }
 
 /// Counts the consumers of streams. Only the nodes that they are connected to know them.
@@ -184,7 +186,7 @@ impl Status {
     fn to_json(&self, statistics: &Statistics) -> Value {
         let more = json!({
             "state": "running", "consumers": self.consumers, "messages_delayed": self.scheduled,
-            "messages_dlx": self.moving,
+            "messages_dlx": self.moving, "messages_held": self.held,
         });
         let bytes = self.bytes.map(|MessageBytes { total, leased }| {
             json!({

@@ -152,8 +152,7 @@ impl Cluster {
         }
         // Only requested reports have this advice: in the cached one, it would count as a fault.
         description.problems.extend(placement::too_few_shards(&description));
-        let grace = self.with_catalog(|catalog| grace::running(catalog, description.time_ms));
-        description.problems.extend(grace);
+        description.problems.extend(self.grace_notice());
         description.problems.extend(self.membership_problem(description.time_ms));
         description.problems.sort_by_key(|problem| problem.kind);
         description
@@ -238,7 +237,7 @@ impl Cluster {
             seen.problems.extend(problems::starting_shards(&starting));
             seen.problems.extend(slow.into_iter().chain(restore::unfinished(catalog)));
             seen.problems.extend(grace::ended(catalog, now_ms));
-            seen.problems.extend(catalog.fence().map(|it| problems::fenced(&it.standby)));
+            seen.problems.extend(catalog.fence().map(restore::fenced));
             seen.problems.extend(placement::blocked_moves(&seen));
             seen.problems.extend(problems::not_encrypted(catalog.untrue_encryption_claims()));
             seen.problems.extend(problems::unencrypted_nodes(&seen.nodes));

@@ -84,6 +84,8 @@ pub struct Description {
     pub scheduled: u64,
     /// Messages being transferred to another queue.
     pub moving: u64,
+    /// Expired messages that a grace period keeps. They are in no other count.
+    pub held: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970, if there is one.
@@ -265,6 +267,7 @@ impl Queues {
             leased: counts.leased,
             scheduled: counts.scheduled,
             moving: counts.moving,
+            held: counts.held.unwrap_or(0),
             bytes: counts.bytes,
             oldest_ms: (counts.oldest_ms > 0).then_some(counts.oldest_ms),
             totals: Totals {

@@ -36,6 +36,7 @@ struct QueueSample {
     leased: u64,
     scheduled: u64,
     moving: u64,
+    held: u64,
     parked: u64,
     oldest_seconds: u64,
     consumers: u64,
@@ -45,7 +46,7 @@ struct QueueSample {
 
 type Column = (&'static str, &'static str, fn(&QueueSample) -> u64);
 
-const COLUMNS: [Column; 8] = [
+const COLUMNS: [Column; 9] = [
     ("broker_queue_available", "Messages available for delivery, by queue", |one| one.available),
     ("broker_queue_leased", "Messages leased to consumers, by queue", |one| one.leased),
     ("broker_queue_scheduled", "Scheduled messages, by queue", |one| one.scheduled),
@@ -54,6 +55,7 @@ const COLUMNS: [Column; 8] = [
         "Dead letters and redriven messages that have not reached their target, by source queue",
         |one| one.moving,
     ),
+    ("broker_queue_held", "Expired messages that a grace period keeps, by queue", |one| one.held),
     (
         "broker_queue_parked",
         "Moving messages whose target is missing, full or unavailable, by source queue",
@@ -184,6 +186,7 @@ impl Gauges {
                 leased: counts.leased,
                 scheduled: counts.scheduled,
                 moving: counts.moving,
+                held: state.grace.held,
                 parked: state.parked,
                 oldest_seconds: u64::try_from(oldest_ms / 1_000).unwrap_or(0),
                 consumers: known.consumers.into(),
@@ -218,7 +221,8 @@ impl GaugeScan {
             if state.leased > 0 || has_consumer(queue) {
                 consumed_at.insert(queue, now);
             }
-            (state.unsettled > 0, consumed_at.get(&queue).copied(), state.unsettled)
+            let length = state.unsettled + state.grace.held;
+            (length > 0, consumed_at.get(&queue).copied(), length)
         };
         let mut lengths: HashMap<PartitionId, (ShardId, Rank)> = HashMap::new();
         for (queue, (shard, _)) in std::mem::take(&mut self.top) {

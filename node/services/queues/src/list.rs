@@ -69,6 +69,8 @@ pub struct Counts {
     pub scheduled: u64,
     /// Messages being moved to another queue, for example by dead-lettering.
     pub moving: u64,
+    /// Expired messages that a grace period keeps. They are in no other count.
+    pub held: u64,
     /// Consumers known to the leader.
     pub consumers: u32,
 }
@@ -151,7 +153,7 @@ fn listed(topic: &Topic) -> Option<(QueueListing, Option<PartitionPlacement>)> {
 }
 
 fn to_counts(counts: QueueCounts) -> Counts {
-    let QueueCounts { available, leased, scheduled, moving, consumers, .. } = counts;
+    let QueueCounts { available, leased, scheduled, moving, held, consumers, .. } = counts;
     let consumers = consumers.map_or(0, |consumers| consumers.count);
-    Counts { available, leased, scheduled, moving, consumers }
+    Counts { available, leased, scheduled, moving, held: held.unwrap_or(0), consumers }
 }

@@ -467,6 +467,7 @@ fn count(
         leased: counts.leased,
         scheduled: counts.scheduled,
         moving: counts.moving,
+        held: Some(state.grace.held).filter(|held| *held > 0),
         bytes: partition.bytes,
         oldest_ms: oldest.first().map_or(0, |batch| batch.row.append_time),
         end_offset: partition.log_end_offset.0,

@@ -207,6 +207,10 @@ pub struct QueueCounts {
     /// The messages and bytes that count toward the limits. `None` from an earlier release.
     #[n(12)]
     pub limit_usage: Option<[u64; 2]>,
+    /// The expired messages that a grace period keeps. `None` if there are none, or from an earlier
+    /// release.
+    #[n(13)]
+    pub held: Option<u64>,
 }
 
 /// The state of a queue's consumers.

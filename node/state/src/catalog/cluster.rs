@@ -84,6 +84,10 @@ pub struct Cluster {
     /// messages.
     #[n(15)]
     pub adopts_from: Option<u64>,
+    /// The time at which the last planned switch from or to this cluster fenced its primary.
+    /// Recorded only at feature level [`FeatureLevel::RESTORED_LEASES`] or higher.
+    #[n(16)]
+    pub fenced_ms: Option<i64>,
 }
 
 impl Cluster {

@@ -29,6 +29,7 @@ impl Catalog {
             fence: None,
             switch: None,
             adopts_from: None,
+            fenced_ms: None,
             grace: None,
             autopilot: None,
             bootstrap_shard_count: None,

@@ -2,9 +2,10 @@
 
 use kontiki_storage::id::Offset;
 
-use super::{Grace, Limit};
+use super::{Grace, Limit, PERIOD_MS};
 use crate::partition::PartitionState;
 use crate::queue_settings::QueueSettings;
+use crate::restore::NewEra;
 use crate::settings::{Settings, UNLIMITED};
 
 /// The settings of a topic, and its queue settings if it has any.
@@ -53,6 +54,26 @@ impl Grace {
             }
         }
         self
+    }
+}
+
+impl NewEra {
+    /// Returns the period of a restored topic or queue that has `current` in its backup.
+    ///
+    /// After a planned switch, the data ages as it would have on the primary. Only a queue that is
+    /// deleted without consumers gets a period, because the switch has disconnected them.
+    pub(crate) fn grace(
+        &self,
+        current: Option<Grace>,
+        queue: Option<&QueueSettings>,
+    ) -> Option<Grace> {
+        let new = Grace::until(self.grace_until_ms?);
+        if !self.is_planned {
+            return Some(new);
+        }
+        let running = current.filter(|it| it.until_ms > new.until_ms.saturating_sub(PERIOD_MS));
+        let needs_consumers = queue.is_some_and(|it| it.auto_delete || it.expires_ms.is_some());
+        running.or(needs_consumers.then_some(Grace { lowered: !(Limit::Unused as u8), ..new }))
     }
 }
 

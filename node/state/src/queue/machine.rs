@@ -309,6 +309,14 @@ impl Queues {
         self.pending.0.begin(batch);
     }
 
+    /// Marks all current leases as [interrupted](QueueState::interrupted_below).
+    pub(crate) fn interrupt_leases(&mut self, batch: &mut WriteBatch) {
+        for (id, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.state.leased > 0) {
+            queue.state.interrupted_below = queue.state.next_lease;
+            batch.put(Family::State, keys::queue(self.space, *id), queue.state.encode());
+        }
+    }
+
     /// The state of a queue.
     pub fn get(&self, queue: PartitionId) -> Option<&QueueState> {
         self.queues.get(&queue).map(|queue| &queue.state)

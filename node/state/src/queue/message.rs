@@ -56,6 +56,10 @@ pub struct Message {
     /// its new queue covers it too.
     #[cbor(n(11), with = "crate::codec::unset", has_nil)]
     pub is_restored: bool,
+    /// The part of `acquired` that a restore or a switch has interrupted. It does not count toward
+    /// `attempts_max`.
+    #[cbor(n(12), with = "crate::codec::unset", has_nil)]
+    pub interrupted: u16,
 }
 
 /// The priority class (255 minus the priority) of messages without a priority. They are delivered
@@ -78,6 +82,7 @@ impl Message {
             is_sqs_delivery: false,
             ttl_after_delay: false,
             is_restored: false,
+            interrupted: 0,
         }
     }
 }

@@ -154,6 +154,11 @@ pub struct QueueState {
     /// [`QUALIFIED_IDS`](FeatureLevel::QUALIFIED_IDS). Earlier ones keep their webhook ids.
     #[n(39)]
     pub qualified_from: Option<u64>,
+    /// Leases with lower numbers were granted before a restore, or before a fence was lifted. Their
+    /// consumers could not settle them, so they use up no attempt. Requires the feature level
+    /// [`RESTORED_LEASES`](FeatureLevel::RESTORED_LEASES).
+    #[cbor(n(40), with = "crate::codec::unset", has_nil)]
+    pub interrupted_below: u64,
 }
 
 /// The effects of a grace period on a queue.

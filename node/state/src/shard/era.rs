@@ -6,7 +6,6 @@ use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-use crate::grace::Grace;
 use crate::group::{GroupKind, GroupSummary};
 use crate::merged::MergedView;
 use crate::mutant::{self, Mutant};
@@ -45,17 +44,22 @@ pub(super) fn enter(
 ) -> Result<(), Error> {
     let (rows, shard) = (MergedView::new(view, batch), space.shard);
     let mut changed: Vec<(Bytes, Bytes)> = Vec::new();
-    if let Some(until_ms) = new.grace_until_ms.filter(|_| !mutant::is(Mutant::RestoreSkipsGrace)) {
+    if new.grace_until_ms.is_some() && !mutant::is(Mutant::RestoreSkipsGrace) {
         for_each_row(&rows, key::partitions(space), |row_key, value| {
             let mut state = PartitionState::decode(shard, value)?;
-            state.settings.grace = Some(Grace::until(until_ms));
-            state.grace_end = state.log_end_offset.0;
-            changed.push((row_key.clone(), state.encode()));
+            let grace = new.grace(state.settings.grace, state.kind.queue().map(AsRef::as_ref));
+            if !new.is_planned || grace != state.settings.grace {
+                (state.settings.grace, state.grace_end) = (grace, state.log_end_offset.0);
+                changed.push((row_key.clone(), state.encode()));
+            }
             Ok(())
         })?;
     }
     for_each_row(&rows, key::queue::queues(space), |row_key, value| {
         let mut state = QueueState::decode(shard, value)?;
+        if new.interrupts_leases {
+            state.interrupted_below = state.next_lease;
+        }
         state.next_lease = state.next_lease.max(new.era.first_sequence());
         // Forget the waiting consumers: they were connected to the old cluster.
         state.demand = None;

@@ -4,10 +4,11 @@ use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::{Command, Outcome, Reply, ShardMachine};
-use crate::catalog::{self, Catalog};
+use crate::catalog::{self, Catalog, FeatureLevel};
 use crate::mutant::{self, Mutant};
 use crate::rejection::Rejection;
 use crate::restore::RestoreCommand;
+use crate::stamp::Stamp;
 use crate::switch::{Fence, SwitchCommand};
 use crate::{codec, partition};
 
@@ -21,15 +22,21 @@ pub(super) fn load(view: &dyn View, space: Space) -> Result<Option<Fence>, Error
 
 pub(super) fn apply(
     machine: &mut ShardMachine,
-    command: SwitchCommand,
+    (stamp, command): (Stamp, SwitchCommand),
     batch: &mut WriteBatch,
     effects: &mut Vec<catalog::Effect>,
 ) -> Outcome {
     match (machine, command) {
-        (ShardMachine::Catalog(catalog), command) => catalog.switch(command, batch, effects)?,
+        (ShardMachine::Catalog(catalog), command) => {
+            catalog.switch(stamp, command, batch, effects)?
+        }
         (ShardMachine::Partitions(partitions, queues, fence, _), SwitchCommand::Fence(next)) => {
             super::machine::begin(partitions, queues, batch);
             if next.advances(fence.as_ref())? && !mutant::is(Mutant::FenceOnlyInCatalog) {
+                let lifts = fence.as_ref().is_some_and(Fence::is_active) && !next.is_active();
+                if lifts && partitions.level() >= FeatureLevel::RESTORED_LEASES {
+                    queues.interrupt_leases(batch);
+                }
                 let row = codec::encode(VERSION, fence.insert(next));
                 batch.put(Family::State, key::fence(partitions.space()), row);
             }

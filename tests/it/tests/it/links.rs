@@ -148,19 +148,33 @@ async fn a_planned_switch_keeps_every_write_and_cannot_be_undone() {
     let file = write_file("links.toml", &primary, &standby);
     run(&primary, "topic create orders --partitions 1");
     assert!(run_with(&primary, "produce orders", "1\n").status.success());
+    run(&primary, "queue create jobs --set attempts_max=1");
+    run(&primary, "queue send jobs work");
+    let leased = run(&primary, "queue receive jobs --lease 1h --output json");
+    let leased: serde_json::Value = serde_json::from_str(&leased).unwrap();
     for _ in 0..2 {
         run(&standby, &format!("link promote {file} --planned"));
     }
+    run(&standby, &format!("queue release jobs {}", leased["receipt"].as_str().unwrap()));
+    assert!(run(&standby, "queue receive jobs --wait 10s").contains("work"));
+    assert!(run(&standby, "grace show").contains("No grace period"));
     expect_error(&standby, &format!("link promote {file} --undo"), "taken over");
     for acks in ["quorum", "none"] {
         let output =
             run_with(&primary, &format!("produce orders --timeout 1s --acks {acks}"), "lost\n");
         assert!(!output.status.success(), "{acks}");
     }
-    assert!(run(&primary, "cluster health --output json").contains("\"fenced\""));
+    let health = run(&primary, "cluster health --output json");
+    assert!(health.contains("\"fenced\"") && !health.contains("--undo"), "{health}");
     assert_eq!(run(&primary, "consume orders --until-end"), "1\n");
     assert!(run_with(&standby, "produce orders", "2\n").status.success());
     assert_eq!(run(&standby, "consume orders --until-end"), "1\n2\n");
+    let store = standby.directory().join("nightly").display().to_string();
+    let created = run(&standby, &format!("backup create {store}"));
+    assert!(run(&primary, &format!("backup create {store}")).contains("fenced since"));
+    let verified = run_with(&standby, &format!("backup verify {store}"), "");
+    assert!(String::from_utf8_lossy(&verified.stdout).contains(created.split(' ').nth(2).unwrap()));
+    assert!(String::from_utf8_lossy(&verified.stderr).contains("also has backups of"));
     let back = write_file("back.toml", &standby, &primary);
     expect_error(&standby, &format!("link run {back} --dry-run"), "use a new cluster");
 }

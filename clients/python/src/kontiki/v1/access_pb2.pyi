@@ -19,6 +19,34 @@ else:
 
 DESCRIPTOR: google.protobuf.descriptor.FileDescriptor
 
+class _UserOrigin:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _UserOriginEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_UserOrigin.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    USER_ORIGIN_UNSPECIFIED: _UserOrigin.ValueType  # 0
+    """The node runs an older release."""
+    USER_ORIGIN_LOCAL: _UserOrigin.ValueType  # 1
+    """It does not. Setting a password makes a user local."""
+    USER_ORIGIN_EXTERNAL: _UserOrigin.ValueType  # 2
+    """It does. A user that is created without a password is external."""
+    USER_ORIGIN_UNKNOWN: _UserOrigin.ValueType  # 3
+    """The user may have lost a password in a restore. From feature level 11, it counts as local."""
+
+class UserOrigin(_UserOrigin, metaclass=_UserOriginEnumTypeWrapper):
+    """Determines whether a token with a user's name gets the user's roles and virtual host permissions."""
+
+USER_ORIGIN_UNSPECIFIED: UserOrigin.ValueType  # 0
+"""The node runs an older release."""
+USER_ORIGIN_LOCAL: UserOrigin.ValueType  # 1
+"""It does not. Setting a password makes a user local."""
+USER_ORIGIN_EXTERNAL: UserOrigin.ValueType  # 2
+"""It does. A user that is created without a password is external."""
+USER_ORIGIN_UNKNOWN: UserOrigin.ValueType  # 3
+"""The user may have lost a password in a restore. From feature level 11, it counts as local."""
+global___UserOrigin = UserOrigin
+
 class _Right:
     ValueType = typing.NewType("ValueType", builtins.int)
     V: typing_extensions.TypeAlias = ValueType
@@ -357,6 +385,35 @@ class AlterUserLimitsResponse(google.protobuf.message.Message):
 global___AlterUserLimitsResponse = AlterUserLimitsResponse
 
 @typing.final
+class SetUserOriginRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: builtins.int
+    ORIGIN_FIELD_NUMBER: builtins.int
+    name: builtins.str
+    origin: global___UserOrigin.ValueType
+    """Local or external. A user that has a password cannot be external."""
+    def __init__(
+        self,
+        *,
+        name: builtins.str = ...,
+        origin: global___UserOrigin.ValueType = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["name", b"name", "origin", b"origin"]) -> None: ...
+
+global___SetUserOriginRequest = SetUserOriginRequest
+
+@typing.final
+class SetUserOriginResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___SetUserOriginResponse = SetUserOriginResponse
+
+@typing.final
 class DeleteUserRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -412,11 +469,13 @@ class UserDescription(google.protobuf.message.Message):
     DISABLED_FIELD_NUMBER: builtins.int
     QUOTA_FIELD_NUMBER: builtins.int
     CREATED_MS_FIELD_NUMBER: builtins.int
+    ORIGIN_FIELD_NUMBER: builtins.int
     name: builtins.str
     has_password: builtins.bool
     disabled: builtins.bool
     created_ms: builtins.int
     """Creation time, in milliseconds since 1970."""
+    origin: global___UserOrigin.ValueType
     @property
     def roles(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
     @property
@@ -433,9 +492,10 @@ class UserDescription(google.protobuf.message.Message):
         disabled: builtins.bool = ...,
         quota: global___Quota | None = ...,
         created_ms: builtins.int = ...,
+        origin: global___UserOrigin.ValueType = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["quota", b"quota"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["access_keys", b"access_keys", "created_ms", b"created_ms", "disabled", b"disabled", "has_password", b"has_password", "name", b"name", "quota", b"quota", "roles", b"roles"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["access_keys", b"access_keys", "created_ms", b"created_ms", "disabled", b"disabled", "has_password", b"has_password", "name", b"name", "origin", b"origin", "quota", b"quota", "roles", b"roles"]) -> None: ...
 
 global___UserDescription = UserDescription
 
@@ -691,17 +751,21 @@ class AddRuleResponse(google.protobuf.message.Message):
 
     RULE_ID_FIELD_NUMBER: builtins.int
     EXISTED_FIELD_NUMBER: builtins.int
+    WARNING_FIELD_NUMBER: builtins.int
     rule_id: builtins.int
     """Rule id, as used by DeleteRule."""
     existed: builtins.bool
     """Whether an identical rule already existed."""
+    warning: builtins.str
+    """Set if the rule probably does not mean what its author intends. The rule is stored anyway."""
     def __init__(
         self,
         *,
         rule_id: builtins.int = ...,
         existed: builtins.bool = ...,
+        warning: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["existed", b"existed", "rule_id", b"rule_id"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["existed", b"existed", "rule_id", b"rule_id", "warning", b"warning"]) -> None: ...
 
 global___AddRuleResponse = AddRuleResponse
 

@@ -41,6 +41,11 @@ class AccessStub(object):
                 request_serializer=kontiki_dot_v1_dot_access__pb2.AlterUserLimitsRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_access__pb2.AlterUserLimitsResponse.FromString,
                 )
+        self.SetUserOrigin = channel.unary_unary(
+                '/kontiki.v1.Access/SetUserOrigin',
+                request_serializer=kontiki_dot_v1_dot_access__pb2.SetUserOriginRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_access__pb2.SetUserOriginResponse.FromString,
+                )
         self.DeleteUser = channel.unary_unary(
                 '/kontiki.v1.Access/DeleteUser',
                 request_serializer=kontiki_dot_v1_dot_access__pb2.DeleteUserRequest.SerializeToString,
@@ -125,6 +130,13 @@ class AccessServicer(object):
 
     def AlterUserLimits(self, request, context):
         """Changes individual quota limits of a user and leaves the others unchanged.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetUserOrigin(self, request, context):
+        """Declares whether a token with a user's name logs in as that user. Requires feature level 11.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -215,6 +227,11 @@ def add_AccessServicer_to_server(servicer, server):
                     servicer.AlterUserLimits,
                     request_deserializer=kontiki_dot_v1_dot_access__pb2.AlterUserLimitsRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_access__pb2.AlterUserLimitsResponse.SerializeToString,
+            ),
+            'SetUserOrigin': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetUserOrigin,
+                    request_deserializer=kontiki_dot_v1_dot_access__pb2.SetUserOriginRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_access__pb2.SetUserOriginResponse.SerializeToString,
             ),
             'DeleteUser': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteUser,
@@ -348,6 +365,23 @@ class Access(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Access/AlterUserLimits',
             kontiki_dot_v1_dot_access__pb2.AlterUserLimitsRequest.SerializeToString,
             kontiki_dot_v1_dot_access__pb2.AlterUserLimitsResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def SetUserOrigin(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Access/SetUserOrigin',
+            kontiki_dot_v1_dot_access__pb2.SetUserOriginRequest.SerializeToString,
+            kontiki_dot_v1_dot_access__pb2.SetUserOriginResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

@@ -51,6 +51,12 @@ class AccessStub:
     ]
     """Changes individual quota limits of a user and leaves the others unchanged."""
 
+    SetUserOrigin: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.access_pb2.SetUserOriginRequest,
+        kontiki.v1.access_pb2.SetUserOriginResponse,
+    ]
+    """Declares whether a token with a user's name logs in as that user. Requires feature level 11."""
+
     DeleteUser: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.access_pb2.DeleteUserRequest,
         kontiki.v1.access_pb2.DeleteUserResponse,
@@ -136,6 +142,12 @@ class AccessAsyncStub:
         kontiki.v1.access_pb2.AlterUserLimitsResponse,
     ]
     """Changes individual quota limits of a user and leaves the others unchanged."""
+
+    SetUserOrigin: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.access_pb2.SetUserOriginRequest,
+        kontiki.v1.access_pb2.SetUserOriginResponse,
+    ]
+    """Declares whether a token with a user's name logs in as that user. Requires feature level 11."""
 
     DeleteUser: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.access_pb2.DeleteUserRequest,
@@ -230,6 +242,14 @@ class AccessServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.access_pb2.AlterUserLimitsResponse, collections.abc.Awaitable[kontiki.v1.access_pb2.AlterUserLimitsResponse]]:
         """Changes individual quota limits of a user and leaves the others unchanged."""
+
+    @abc.abstractmethod
+    def SetUserOrigin(
+        self,
+        request: kontiki.v1.access_pb2.SetUserOriginRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.access_pb2.SetUserOriginResponse, collections.abc.Awaitable[kontiki.v1.access_pb2.SetUserOriginResponse]]:
+        """Declares whether a token with a user's name logs in as that user. Requires feature level 11."""
 
     @abc.abstractmethod
     def DeleteUser(

@@ -38,6 +38,10 @@ class _SwitchStepEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._Enu
     """For the primary: accept writes again. Send it only after REFUSE has succeeded: the primary
     cannot check that, and both clusters could otherwise accept writes.
     """
+    SWITCH_STEP_FINISH: _SwitchStep.ValueType  # 5
+    """For the primary: record that the standby is promoted, after which LIFT fails. Optional, and
+    requires feature level 11.
+    """
 
 class SwitchStep(_SwitchStep, metaclass=_SwitchStepEnumTypeWrapper): ...
 
@@ -53,6 +57,10 @@ SWITCH_STEP_REFUSE: SwitchStep.ValueType  # 3
 SWITCH_STEP_LIFT: SwitchStep.ValueType  # 4
 """For the primary: accept writes again. Send it only after REFUSE has succeeded: the primary
 cannot check that, and both clusters could otherwise accept writes.
+"""
+SWITCH_STEP_FINISH: SwitchStep.ValueType  # 5
+"""For the primary: record that the standby is promoted, after which LIFT fails. Optional, and
+requires feature level 11.
 """
 global___SwitchStep = SwitchStep
 
@@ -77,6 +85,7 @@ class BeginBackupResponse(google.protobuf.message.Message):
     VERSION_FIELD_NUMBER: builtins.int
     PAUSED_MS_FIELD_NUMBER: builtins.int
     SHARDS_FIELD_NUMBER: builtins.int
+    FENCED_MS_FIELD_NUMBER: builtins.int
     backup_id: builtins.bytes
     """Backup id, 16 bytes."""
     cluster_id: builtins.str
@@ -87,6 +96,10 @@ class BeginBackupResponse(google.protobuf.message.Message):
     """Version of the responding node."""
     paused_ms: builtins.int
     """Longest time for which writes were paused."""
+    fenced_ms: builtins.int
+    """Set if a planned switch has fenced the cluster: the time since which its data has not changed.
+    Absent below feature level 11.
+    """
     @property
     def shards(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___BackupShard]: ...
     def __init__(
@@ -99,8 +112,11 @@ class BeginBackupResponse(google.protobuf.message.Message):
         version: builtins.str = ...,
         paused_ms: builtins.int = ...,
         shards: collections.abc.Iterable[global___BackupShard] | None = ...,
+        fenced_ms: builtins.int | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["backup_id", b"backup_id", "cluster_id", b"cluster_id", "feature_level", b"feature_level", "paused_ms", b"paused_ms", "shards", b"shards", "time_ms", b"time_ms", "version", b"version"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_fenced_ms", b"_fenced_ms", "fenced_ms", b"fenced_ms"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_fenced_ms", b"_fenced_ms", "backup_id", b"backup_id", "cluster_id", b"cluster_id", "feature_level", b"feature_level", "fenced_ms", b"fenced_ms", "paused_ms", b"paused_ms", "shards", b"shards", "time_ms", b"time_ms", "version", b"version"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_fenced_ms", b"_fenced_ms"]) -> typing.Literal["fenced_ms"] | None: ...
 
 global___BeginBackupResponse = BeginBackupResponse
 

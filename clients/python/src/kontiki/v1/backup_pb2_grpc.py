@@ -163,7 +163,8 @@ class BackupServicer(object):
 
     def DescribeGrace(self, request, context):
         """FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
-        or expiry deletes the data. It and these calls require feature level 10.
+        or expiry deletes the data. It and these calls require feature level 10. From level 11, a
+        planned switch that finishes within 10 minutes only protects queues from deletion as unused.
 
         Returns one page of the topics and queues that are in a grace period, in name order.
         """

@@ -88,7 +88,8 @@ class BackupStub:
         kontiki.v1.backup_pb2.DescribeGraceResponse,
     ]
     """FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
-    or expiry deletes the data. It and these calls require feature level 10.
+    or expiry deletes the data. It and these calls require feature level 10. From level 11, a
+    planned switch that finishes within 10 minutes only protects queues from deletion as unused.
 
     Returns one page of the topics and queues that are in a grace period, in name order.
     """
@@ -208,7 +209,8 @@ class BackupAsyncStub:
         kontiki.v1.backup_pb2.DescribeGraceResponse,
     ]
     """FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
-    or expiry deletes the data. It and these calls require feature level 10.
+    or expiry deletes the data. It and these calls require feature level 10. From level 11, a
+    planned switch that finishes within 10 minutes only protects queues from deletion as unused.
 
     Returns one page of the topics and queues that are in a grace period, in name order.
     """
@@ -346,7 +348,8 @@ class BackupServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.backup_pb2.DescribeGraceResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.DescribeGraceResponse]]:
         """FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
-        or expiry deletes the data. It and these calls require feature level 10.
+        or expiry deletes the data. It and these calls require feature level 10. From level 11, a
+        planned switch that finishes within 10 minutes only protects queues from deletion as unused.
 
         Returns one page of the topics and queues that are in a grace period, in name order.
         """

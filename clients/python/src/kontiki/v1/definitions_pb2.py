@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckontiki/v1/definitions.proto\x12\nkontiki.v1\"0\n\x0f\x44\x65\x66initionScope\x12\r\n\x05kinds\x18\x01 \x03(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\"F\n\x18\x45xportDefinitionsRequest\x12*\n\x05scope\x18\x01 \x01(\x0b\x32\x1b.kontiki.v1.DefinitionScope\"0\n\x19\x45xportDefinitionsResponse\x12\x13\n\x0b\x64\x65\x66initions\x18\x01 \x03(\t\"Y\n\x16PlanDefinitionsRequest\x12\x13\n\x0b\x64\x65\x66initions\x18\x01 \x03(\t\x12*\n\x05prune\x18\x02 \x01(\x0b\x32\x1b.kontiki.v1.DefinitionScope\"u\n\x17PlanDefinitionsResponse\x12-\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x1c.kontiki.v1.DefinitionChange\x12+\n\x06\x65rrors\x18\x02 \x03(\x0b\x32\x1b.kontiki.v1.DefinitionError\"\x9e\x01\n\x10\x44\x65\x66initionChange\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x0e\n\x06object\x18\x02 \x01(\t\x12\x12\n\ndefinition\x18\x03 \x01(\t\x12\x12\n\x05index\x18\x04 \x01(\rH\x00\x88\x01\x01\x12\x13\n\x0b\x64ifferences\x18\x05 \x03(\t\x12\x11\n\tdata_loss\x18\x06 \x03(\t\x12\x10\n\x08warnings\x18\x07 \x03(\tB\x08\n\x06_index\"M\n\x0f\x44\x65\x66initionError\x12\x12\n\x05index\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\tB\x08\n\x06_index\"U\n\x16\x41pplyDefinitionRequest\x12\x12\n\ndefinition\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65lete\x18\x02 \x01(\x08\x12\x17\n\x0f\x61llow_data_loss\x18\x03 \x01(\x08\"\x19\n\x17\x41pplyDefinitionResponse2\xa7\x02\n\x0b\x44\x65\x66initions\x12`\n\x11\x45xportDefinitions\x12$.kontiki.v1.ExportDefinitionsRequest\x1a%.kontiki.v1.ExportDefinitionsResponse\x12Z\n\x0fPlanDefinitions\x12\".kontiki.v1.PlanDefinitionsRequest\x1a#.kontiki.v1.PlanDefinitionsResponse\x12Z\n\x0f\x41pplyDefinition\x12\".kontiki.v1.ApplyDefinitionRequest\x1a#.kontiki.v1.ApplyDefinitionResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckontiki/v1/definitions.proto\x12\nkontiki.v1\"0\n\x0f\x44\x65\x66initionScope\x12\r\n\x05kinds\x18\x01 \x03(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\"F\n\x18\x45xportDefinitionsRequest\x12*\n\x05scope\x18\x01 \x01(\x0b\x32\x1b.kontiki.v1.DefinitionScope\"0\n\x19\x45xportDefinitionsResponse\x12\x13\n\x0b\x64\x65\x66initions\x18\x01 \x03(\t\"Y\n\x16PlanDefinitionsRequest\x12\x13\n\x0b\x64\x65\x66initions\x18\x01 \x03(\t\x12*\n\x05prune\x18\x02 \x01(\x0b\x32\x1b.kontiki.v1.DefinitionScope\"\xd2\x01\n\x17PlanDefinitionsResponse\x12-\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x1c.kontiki.v1.DefinitionChange\x12+\n\x06\x65rrors\x18\x02 \x03(\x0b\x32\x1b.kontiki.v1.DefinitionError\x12/\n\x0bleft_behind\x18\x03 \x03(\x0b\x32\x1a.kontiki.v1.DefinitionNote\x12*\n\x06opened\x18\x04 \x03(\x0b\x32\x1a.kontiki.v1.DefinitionNote\"0\n\x0e\x44\x65\x66initionNote\x12\x0e\n\x06object\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x02 \x01(\t\"\x9e\x01\n\x10\x44\x65\x66initionChange\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x0e\n\x06object\x18\x02 \x01(\t\x12\x12\n\ndefinition\x18\x03 \x01(\t\x12\x12\n\x05index\x18\x04 \x01(\rH\x00\x88\x01\x01\x12\x13\n\x0b\x64ifferences\x18\x05 \x03(\t\x12\x11\n\tdata_loss\x18\x06 \x03(\t\x12\x10\n\x08warnings\x18\x07 \x03(\tB\x08\n\x06_index\"M\n\x0f\x44\x65\x66initionError\x12\x12\n\x05index\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\tB\x08\n\x06_index\"U\n\x16\x41pplyDefinitionRequest\x12\x12\n\ndefinition\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65lete\x18\x02 \x01(\x08\x12\x17\n\x0f\x61llow_data_loss\x18\x03 \x01(\x08\"\x19\n\x17\x41pplyDefinitionResponse2\xa7\x02\n\x0b\x44\x65\x66initions\x12`\n\x11\x45xportDefinitions\x12$.kontiki.v1.ExportDefinitionsRequest\x1a%.kontiki.v1.ExportDefinitionsResponse\x12Z\n\x0fPlanDefinitions\x12\".kontiki.v1.PlanDefinitionsRequest\x1a#.kontiki.v1.PlanDefinitionsResponse\x12Z\n\x0f\x41pplyDefinition\x12\".kontiki.v1.ApplyDefinitionRequest\x1a#.kontiki.v1.ApplyDefinitionResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -30,16 +30,18 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_EXPORTDEFINITIONSRESPONSE']._serialized_end=214
   _globals['_PLANDEFINITIONSREQUEST']._serialized_start=216
   _globals['_PLANDEFINITIONSREQUEST']._serialized_end=305
-  _globals['_PLANDEFINITIONSRESPONSE']._serialized_start=307
-  _globals['_PLANDEFINITIONSRESPONSE']._serialized_end=424
-  _globals['_DEFINITIONCHANGE']._serialized_start=427
-  _globals['_DEFINITIONCHANGE']._serialized_end=585
-  _globals['_DEFINITIONERROR']._serialized_start=587
-  _globals['_DEFINITIONERROR']._serialized_end=664
-  _globals['_APPLYDEFINITIONREQUEST']._serialized_start=666
-  _globals['_APPLYDEFINITIONREQUEST']._serialized_end=751
-  _globals['_APPLYDEFINITIONRESPONSE']._serialized_start=753
-  _globals['_APPLYDEFINITIONRESPONSE']._serialized_end=778
-  _globals['_DEFINITIONS']._serialized_start=781
-  _globals['_DEFINITIONS']._serialized_end=1076
+  _globals['_PLANDEFINITIONSRESPONSE']._serialized_start=308
+  _globals['_PLANDEFINITIONSRESPONSE']._serialized_end=518
+  _globals['_DEFINITIONNOTE']._serialized_start=520
+  _globals['_DEFINITIONNOTE']._serialized_end=568
+  _globals['_DEFINITIONCHANGE']._serialized_start=571
+  _globals['_DEFINITIONCHANGE']._serialized_end=729
+  _globals['_DEFINITIONERROR']._serialized_start=731
+  _globals['_DEFINITIONERROR']._serialized_end=808
+  _globals['_APPLYDEFINITIONREQUEST']._serialized_start=810
+  _globals['_APPLYDEFINITIONREQUEST']._serialized_end=895
+  _globals['_APPLYDEFINITIONRESPONSE']._serialized_start=897
+  _globals['_APPLYDEFINITIONRESPONSE']._serialized_end=922
+  _globals['_DEFINITIONS']._serialized_start=925
+  _globals['_DEFINITIONS']._serialized_end=1220
 # @@protoc_insertion_point(module_scope)

@@ -81,7 +81,9 @@ class PlanDefinitionsRequest(google.protobuf.message.Message):
     def definitions(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
     @property
     def prune(self) -> global___DefinitionScope:
-        """Also delete the objects in this scope that have no definition. Absent: delete none."""
+        """Also delete the objects in this scope that have no definition. Regardless of this field,
+        an owner's rules, bindings and permissions without a definition are deleted.
+        """
 
     def __init__(
         self,
@@ -100,6 +102,8 @@ class PlanDefinitionsResponse(google.protobuf.message.Message):
 
     CHANGES_FIELD_NUMBER: builtins.int
     ERRORS_FIELD_NUMBER: builtins.int
+    LEFT_BEHIND_FIELD_NUMBER: builtins.int
+    OPENED_FIELD_NUMBER: builtins.int
     @property
     def changes(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___DefinitionChange]:
         """In the order in which they must be applied. Empty if there are errors."""
@@ -108,15 +112,48 @@ class PlanDefinitionsResponse(google.protobuf.message.Message):
     def errors(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___DefinitionError]:
         """At most 100."""
 
+    @property
+    def left_behind(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___DefinitionNote]:
+        """Every object of the owner that has no definition, and that remains after the changes."""
+
+    @property
+    def opened(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___DefinitionNote]:
+        """The existing objects that the changes open to more users, and to whom. Beyond 1,000 notes, the
+        last one says that the list is incomplete.
+        """
+
     def __init__(
         self,
         *,
         changes: collections.abc.Iterable[global___DefinitionChange] | None = ...,
         errors: collections.abc.Iterable[global___DefinitionError] | None = ...,
+        left_behind: collections.abc.Iterable[global___DefinitionNote] | None = ...,
+        opened: collections.abc.Iterable[global___DefinitionNote] | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["changes", b"changes", "errors", b"errors"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["changes", b"changes", "errors", b"errors", "left_behind", b"left_behind", "opened", b"opened"]) -> None: ...
 
 global___PlanDefinitionsResponse = PlanDefinitionsResponse
+
+@typing.final
+class DefinitionNote(google.protobuf.message.Message):
+    """A consequence of a plan for an object that exists afterwards."""
+
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    OBJECT_FIELD_NUMBER: builtins.int
+    DETAIL_FIELD_NUMBER: builtins.int
+    object: builtins.str
+    """The kind and identity of the object, such as "topic cards"."""
+    detail: builtins.str
+    def __init__(
+        self,
+        *,
+        object: builtins.str = ...,
+        detail: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["detail", b"detail", "object", b"object"]) -> None: ...
+
+global___DefinitionNote = DefinitionNote
 
 @typing.final
 class DefinitionChange(google.protobuf.message.Message):

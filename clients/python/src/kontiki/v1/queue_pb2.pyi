@@ -457,6 +457,8 @@ class DescribeQueueResponse(google.protobuf.message.Message):
     BREAKER_FIELD_NUMBER: builtins.int
     COUNTED_MESSAGES_FIELD_NUMBER: builtins.int
     COUNTED_BYTES_FIELD_NUMBER: builtins.int
+    HELD_FIELD_NUMBER: builtins.int
+    OWNER_FIELD_NUMBER: builtins.int
     queue: builtins.str
     queue_id: builtins.int
     settings_version: builtins.int
@@ -500,6 +502,14 @@ class DescribeQueueResponse(google.protobuf.message.Message):
     the queue's leader predates these fields.
     """
     counted_bytes: builtins.int
+    held: builtins.int
+    """Expired messages that a grace period keeps after a restore. They are not delivered, and are in
+    no other count of messages. 0 if the queue's leader predates this field.
+    """
+    owner: builtins.str
+    """The owner that a file of definitions has given it. Empty if it has none, or if the caller is
+    not an administrator.
+    """
     @property
     def settings(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]: ...
     def __init__(
@@ -529,9 +539,11 @@ class DescribeQueueResponse(google.protobuf.message.Message):
         breaker: global___BreakerState.ValueType = ...,
         counted_messages: builtins.int | None = ...,
         counted_bytes: builtins.int | None = ...,
+        held: builtins.int = ...,
+        owner: builtins.str = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["_counted_bytes", b"_counted_bytes", "_counted_messages", b"_counted_messages", "counted_bytes", b"counted_bytes", "counted_messages", b"counted_messages"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_counted_bytes", b"_counted_bytes", "_counted_messages", b"_counted_messages", "acknowledged_total", b"acknowledged_total", "active_consumer", b"active_consumer", "available", b"available", "breaker", b"breaker", "bytes", b"bytes", "consumers", b"consumers", "counted_bytes", b"counted_bytes", "counted_messages", b"counted_messages", "created_ms", b"created_ms", "delivered_total", b"delivered_total", "dropped_total", b"dropped_total", "duplicates_total", b"duplicates_total", "leased", b"leased", "leases_ended_total", b"leases_ended_total", "moved_total", b"moved_total", "moving", b"moving", "oldest_ms", b"oldest_ms", "purged_total", b"purged_total", "queue", b"queue", "queue_id", b"queue_id", "scheduled", b"scheduled", "sent_total", b"sent_total", "settings", b"settings", "settings_version", b"settings_version"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["_counted_bytes", b"_counted_bytes", "_counted_messages", b"_counted_messages", "acknowledged_total", b"acknowledged_total", "active_consumer", b"active_consumer", "available", b"available", "breaker", b"breaker", "bytes", b"bytes", "consumers", b"consumers", "counted_bytes", b"counted_bytes", "counted_messages", b"counted_messages", "created_ms", b"created_ms", "delivered_total", b"delivered_total", "dropped_total", b"dropped_total", "duplicates_total", b"duplicates_total", "held", b"held", "leased", b"leased", "leases_ended_total", b"leases_ended_total", "moved_total", b"moved_total", "moving", b"moving", "oldest_ms", b"oldest_ms", "owner", b"owner", "purged_total", b"purged_total", "queue", b"queue", "queue_id", b"queue_id", "scheduled", b"scheduled", "sent_total", b"sent_total", "settings", b"settings", "settings_version", b"settings_version"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_counted_bytes", b"_counted_bytes"]) -> typing.Literal["counted_bytes"] | None: ...
     @typing.overload
@@ -604,11 +616,13 @@ class ListQueuesResponse(google.protobuf.message.Message):
         SCHEDULED_FIELD_NUMBER: builtins.int
         MOVING_FIELD_NUMBER: builtins.int
         CONSUMERS_FIELD_NUMBER: builtins.int
+        HELD_FIELD_NUMBER: builtins.int
         available: builtins.int
         leased: builtins.int
         scheduled: builtins.int
         moving: builtins.int
         consumers: builtins.int
+        held: builtins.int
         def __init__(
             self,
             *,
@@ -617,8 +631,9 @@ class ListQueuesResponse(google.protobuf.message.Message):
             scheduled: builtins.int = ...,
             moving: builtins.int = ...,
             consumers: builtins.int = ...,
+            held: builtins.int = ...,
         ) -> None: ...
-        def ClearField(self, field_name: typing.Literal["available", b"available", "consumers", b"consumers", "leased", b"leased", "moving", b"moving", "scheduled", b"scheduled"]) -> None: ...
+        def ClearField(self, field_name: typing.Literal["available", b"available", "consumers", b"consumers", "held", b"held", "leased", b"leased", "moving", b"moving", "scheduled", b"scheduled"]) -> None: ...
 
     QUEUES_FIELD_NUMBER: builtins.int
     MORE_FIELD_NUMBER: builtins.int

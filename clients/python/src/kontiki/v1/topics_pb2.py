@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 from kontiki.v1 import log_pb2 as kontiki_dot_v1_dot_log__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kontiki/v1/topics.proto\x12\nkontiki.v1\x1a\x14kontiki/v1/log.proto\"\xd6\x01\n\x12\x43reateTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\r\x12>\n\x08settings\x18\x03 \x03(\x0b\x32,.kontiki.v1.CreateTopicRequest.SettingsEntry\x12\x15\n\rvalidate_only\x18\x04 \x01(\x08\x12\x15\n\rif_not_exists\x18\x05 \x01(\x08\x1a/\n\rSettingsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\";\n\x13\x43reateTopicResponse\x12\x10\n\x08topic_id\x18\x01 \x01(\x04\x12\x12\n\npartitions\x18\x02 \x01(\r\"\xa9\x01\n\x11\x41lterTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x33\n\x03set\x18\x02 \x03(\x0b\x32&.kontiki.v1.AlterTopicRequest.SetEntry\x12\r\n\x05reset\x18\x03 \x03(\t\x12\x15\n\rvalidate_only\x18\x04 \x01(\x08\x1a*\n\x08SetEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x85\x01\n\x12\x41lterTopicResponse\x12>\n\x08settings\x18\x01 \x03(\x0b\x32,.kontiki.v1.AlterTopicResponse.SettingsEntry\x1a/\n\rSettingsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"%\n\x14\x44\x65scribeTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\"\xc7\x01\n\x14PartitionDescription\x12\'\n\x04info\x18\x01 \x01(\x0b\x32\x19.kontiki.v1.PartitionInfo\x12\x18\n\x10log_start_offset\x18\x02 \x01(\x04\x12\x16\n\x0ehigh_watermark\x18\x03 \x01(\x04\x12\r\n\x05\x62ytes\x18\x04 \x01(\x04\x12\r\n\x05known\x18\x05 \x01(\x08\x12\x1f\n\x12last_stable_offset\x18\x06 \x01(\x04H\x00\x88\x01\x01\x42\x15\n\x13_last_stable_offset\"\xf4\x01\n\x15\x44\x65scribeTopicResponse\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x41\n\x08settings\x18\x03 \x03(\x0b\x32/.kontiki.v1.DescribeTopicResponse.SettingsEntry\x12\x34\n\npartitions\x18\x04 \x03(\x0b\x32 .kontiki.v1.PartitionDescription\x12\x10\n\x08is_queue\x18\x05 \x01(\x08\x1a/\n\rSettingsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"A\n\x11ListTopicsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\"\xa8\x01\n\x12ListTopicsResponse\x12\x34\n\x06topics\x18\x01 \x03(\x0b\x32$.kontiki.v1.ListTopicsResponse.Topic\x12\x0c\n\x04more\x18\x02 \x01(\x08\x1aN\n\x05Topic\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x12\n\npartitions\x18\x03 \x01(\r\x12\x10\n\x08is_queue\x18\x04 \x01(\x08\"#\n\x12\x44\x65leteTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\"\x15\n\x13\x44\x65leteTopicResponse\"9\n\x14\x41\x64\x64PartitionsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\r\"+\n\x15\x41\x64\x64PartitionsResponse\x12\x12\n\npartitions\x18\x01 \x01(\r2\xee\x03\n\x06Topics\x12N\n\x0b\x43reateTopic\x12\x1e.kontiki.v1.CreateTopicRequest\x1a\x1f.kontiki.v1.CreateTopicResponse\x12K\n\nAlterTopic\x12\x1d.kontiki.v1.AlterTopicRequest\x1a\x1e.kontiki.v1.AlterTopicResponse\x12T\n\rDescribeTopic\x12 .kontiki.v1.DescribeTopicRequest\x1a!.kontiki.v1.DescribeTopicResponse\x12K\n\nListTopics\x12\x1d.kontiki.v1.ListTopicsRequest\x1a\x1e.kontiki.v1.ListTopicsResponse\x12N\n\x0b\x44\x65leteTopic\x12\x1e.kontiki.v1.DeleteTopicRequest\x1a\x1f.kontiki.v1.DeleteTopicResponse\x12T\n\rAddPartitions\x12 .kontiki.v1.AddPartitionsRequest\x1a!.kontiki.v1.AddPartitionsResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17kontiki/v1/topics.proto\x12\nkontiki.v1\x1a\x14kontiki/v1/log.proto\"\xd6\x01\n\x12\x43reateTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\r\x12>\n\x08settings\x18\x03 \x03(\x0b\x32,.kontiki.v1.CreateTopicRequest.SettingsEntry\x12\x15\n\rvalidate_only\x18\x04 \x01(\x08\x12\x15\n\rif_not_exists\x18\x05 \x01(\x08\x1a/\n\rSettingsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\";\n\x13\x43reateTopicResponse\x12\x10\n\x08topic_id\x18\x01 \x01(\x04\x12\x12\n\npartitions\x18\x02 \x01(\r\"\xa9\x01\n\x11\x41lterTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x33\n\x03set\x18\x02 \x03(\x0b\x32&.kontiki.v1.AlterTopicRequest.SetEntry\x12\r\n\x05reset\x18\x03 \x03(\t\x12\x15\n\rvalidate_only\x18\x04 \x01(\x08\x1a*\n\x08SetEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x85\x01\n\x12\x41lterTopicResponse\x12>\n\x08settings\x18\x01 \x03(\x0b\x32,.kontiki.v1.AlterTopicResponse.SettingsEntry\x1a/\n\rSettingsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"%\n\x14\x44\x65scribeTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\"\xc7\x01\n\x14PartitionDescription\x12\'\n\x04info\x18\x01 \x01(\x0b\x32\x19.kontiki.v1.PartitionInfo\x12\x18\n\x10log_start_offset\x18\x02 \x01(\x04\x12\x16\n\x0ehigh_watermark\x18\x03 \x01(\x04\x12\r\n\x05\x62ytes\x18\x04 \x01(\x04\x12\r\n\x05known\x18\x05 \x01(\x08\x12\x1f\n\x12last_stable_offset\x18\x06 \x01(\x04H\x00\x88\x01\x01\x42\x15\n\x13_last_stable_offset\"\x83\x02\n\x15\x44\x65scribeTopicResponse\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x41\n\x08settings\x18\x03 \x03(\x0b\x32/.kontiki.v1.DescribeTopicResponse.SettingsEntry\x12\x34\n\npartitions\x18\x04 \x03(\x0b\x32 .kontiki.v1.PartitionDescription\x12\x10\n\x08is_queue\x18\x05 \x01(\x08\x12\r\n\x05owner\x18\x06 \x01(\t\x1a/\n\rSettingsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"A\n\x11ListTopicsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\"\xa8\x01\n\x12ListTopicsResponse\x12\x34\n\x06topics\x18\x01 \x03(\x0b\x32$.kontiki.v1.ListTopicsResponse.Topic\x12\x0c\n\x04more\x18\x02 \x01(\x08\x1aN\n\x05Topic\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x12\n\npartitions\x18\x03 \x01(\r\x12\x10\n\x08is_queue\x18\x04 \x01(\x08\"#\n\x12\x44\x65leteTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\"\x15\n\x13\x44\x65leteTopicResponse\"9\n\x14\x41\x64\x64PartitionsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x12\n\npartitions\x18\x02 \x01(\r\"+\n\x15\x41\x64\x64PartitionsResponse\x12\x12\n\npartitions\x18\x01 \x01(\r2\xee\x03\n\x06Topics\x12N\n\x0b\x43reateTopic\x12\x1e.kontiki.v1.CreateTopicRequest\x1a\x1f.kontiki.v1.CreateTopicResponse\x12K\n\nAlterTopic\x12\x1d.kontiki.v1.AlterTopicRequest\x1a\x1e.kontiki.v1.AlterTopicResponse\x12T\n\rDescribeTopic\x12 .kontiki.v1.DescribeTopicRequest\x1a!.kontiki.v1.DescribeTopicResponse\x12K\n\nListTopics\x12\x1d.kontiki.v1.ListTopicsRequest\x1a\x1e.kontiki.v1.ListTopicsResponse\x12N\n\x0b\x44\x65leteTopic\x12\x1e.kontiki.v1.DeleteTopicRequest\x1a\x1f.kontiki.v1.DeleteTopicResponse\x12T\n\rAddPartitions\x12 .kontiki.v1.AddPartitionsRequest\x1a!.kontiki.v1.AddPartitionsResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -50,23 +50,23 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_PARTITIONDESCRIPTION']._serialized_start=687
   _globals['_PARTITIONDESCRIPTION']._serialized_end=886
   _globals['_DESCRIBETOPICRESPONSE']._serialized_start=889
-  _globals['_DESCRIBETOPICRESPONSE']._serialized_end=1133
+  _globals['_DESCRIBETOPICRESPONSE']._serialized_end=1148
   _globals['_DESCRIBETOPICRESPONSE_SETTINGSENTRY']._serialized_start=229
   _globals['_DESCRIBETOPICRESPONSE_SETTINGSENTRY']._serialized_end=276
-  _globals['_LISTTOPICSREQUEST']._serialized_start=1135
-  _globals['_LISTTOPICSREQUEST']._serialized_end=1200
-  _globals['_LISTTOPICSRESPONSE']._serialized_start=1203
-  _globals['_LISTTOPICSRESPONSE']._serialized_end=1371
-  _globals['_LISTTOPICSRESPONSE_TOPIC']._serialized_start=1293
-  _globals['_LISTTOPICSRESPONSE_TOPIC']._serialized_end=1371
-  _globals['_DELETETOPICREQUEST']._serialized_start=1373
-  _globals['_DELETETOPICREQUEST']._serialized_end=1408
-  _globals['_DELETETOPICRESPONSE']._serialized_start=1410
-  _globals['_DELETETOPICRESPONSE']._serialized_end=1431
-  _globals['_ADDPARTITIONSREQUEST']._serialized_start=1433
-  _globals['_ADDPARTITIONSREQUEST']._serialized_end=1490
-  _globals['_ADDPARTITIONSRESPONSE']._serialized_start=1492
-  _globals['_ADDPARTITIONSRESPONSE']._serialized_end=1535
-  _globals['_TOPICS']._serialized_start=1538
-  _globals['_TOPICS']._serialized_end=2032
+  _globals['_LISTTOPICSREQUEST']._serialized_start=1150
+  _globals['_LISTTOPICSREQUEST']._serialized_end=1215
+  _globals['_LISTTOPICSRESPONSE']._serialized_start=1218
+  _globals['_LISTTOPICSRESPONSE']._serialized_end=1386
+  _globals['_LISTTOPICSRESPONSE_TOPIC']._serialized_start=1308
+  _globals['_LISTTOPICSRESPONSE_TOPIC']._serialized_end=1386
+  _globals['_DELETETOPICREQUEST']._serialized_start=1388
+  _globals['_DELETETOPICREQUEST']._serialized_end=1423
+  _globals['_DELETETOPICRESPONSE']._serialized_start=1425
+  _globals['_DELETETOPICRESPONSE']._serialized_end=1446
+  _globals['_ADDPARTITIONSREQUEST']._serialized_start=1448
+  _globals['_ADDPARTITIONSREQUEST']._serialized_end=1505
+  _globals['_ADDPARTITIONSRESPONSE']._serialized_start=1507
+  _globals['_ADDPARTITIONSRESPONSE']._serialized_end=1550
+  _globals['_TOPICS']._serialized_start=1553
+  _globals['_TOPICS']._serialized_end=2047
 # @@protoc_insertion_point(module_scope)

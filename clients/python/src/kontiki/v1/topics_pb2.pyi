@@ -283,9 +283,14 @@ class DescribeTopicResponse(google.protobuf.message.Message):
     SETTINGS_FIELD_NUMBER: builtins.int
     PARTITIONS_FIELD_NUMBER: builtins.int
     IS_QUEUE_FIELD_NUMBER: builtins.int
+    OWNER_FIELD_NUMBER: builtins.int
     topic: builtins.str
     topic_id: builtins.int
     is_queue: builtins.bool
+    owner: builtins.str
+    """The owner that a file of definitions has given it. Empty if it has none, or if the caller is
+    not an administrator.
+    """
     @property
     def settings(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]: ...
     @property
@@ -298,8 +303,9 @@ class DescribeTopicResponse(google.protobuf.message.Message):
         settings: collections.abc.Mapping[builtins.str, builtins.str] | None = ...,
         partitions: collections.abc.Iterable[global___PartitionDescription] | None = ...,
         is_queue: builtins.bool = ...,
+        owner: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["is_queue", b"is_queue", "partitions", b"partitions", "settings", b"settings", "topic", b"topic", "topic_id", b"topic_id"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["is_queue", b"is_queue", "owner", b"owner", "partitions", b"partitions", "settings", b"settings", "topic", b"topic", "topic_id", b"topic_id"]) -> None: ...
 
 global___DescribeTopicResponse = DescribeTopicResponse
 

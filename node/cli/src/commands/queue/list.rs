@@ -1,6 +1,6 @@
 //! `kontiki queue list`: prints queues and their message counts.
 
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, latest as v1};
 use serde_json::json;
 use v1::list_queues_response::{Counts, Queue};
 
@@ -17,7 +17,7 @@ pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(),
     loop {
         let prefix = prefix.clone();
         let request = v1::ListQueuesRequest { prefix, after, limit: PAGE_SIZE, counts: true };
-        let page = admin.list_queues(request).await?;
+        let page = admin.latest().list_queues(request).await?;
         queues.extend(page.queues);
         match queues.last() {
             Some(last) if page.more => after = last.queue.clone(),
@@ -34,20 +34,25 @@ pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(),
                 "leased": known(|counts| counts.leased),
                 "scheduled": known(|counts| counts.scheduled),
                 "moving": known(|counts| counts.moving),
+                "held": known(|counts| counts.held),
                 "consumers": known(|counts| counts.consumers.into()),
             })
         });
         return output::json(&queues.collect());
     }
-    let rows: Vec<_> = queues.iter().map(row).collect();
-    let columns = ["QUEUE", "AVAILABLE", "LEASED", "SCHEDULED", "MOVING", "CONSUMERS"];
-    output::table(&columns, &rows)
+    // Scripts read this table, so it has the last column only after a restore.
+    let has_held = queues.iter().any(|it| it.counts.is_some_and(|counts| counts.held > 0));
+    let columns = ["QUEUE", "AVAILABLE", "LEASED", "SCHEDULED", "MOVING", "CONSUMERS", "HELD"];
+    let columns = &columns[..columns.len() - usize::from(!has_held)];
+    let rows: Vec<_> = queues.iter().map(|it| row(it)[..columns.len()].to_vec()).collect();
+    output::table(columns, &rows)
 }
 
 fn row(queue: &Queue) -> Vec<String> {
     let cells = queue.counts.map(|counts| {
-        let Counts { available, leased, scheduled, moving, consumers } = counts;
-        [available, leased, scheduled, moving, consumers.into()].map(|count| count.to_string())
+        let Counts { available, leased, scheduled, moving, consumers, held, .. } = counts;
+        [available, leased, scheduled, moving, consumers.into(), held]
+            .map(|count| count.to_string())
     });
     let cells = cells.unwrap_or_else(|| std::array::from_fn(|_| "?".to_owned()));
     std::iter::once(queue.queue.clone()).chain(cells).collect()
@@ -60,8 +65,8 @@ mod tests {
     #[test]
     fn unknown_counts_are_shown_as_question_marks() {
         let queue = |counts| row(&Queue { queue: "q".to_owned(), queue_id: 1, counts });
-        assert_eq!(queue(None), ["q", "?", "?", "?", "?", "?"]);
-        let counts = Counts { available: 3, consumers: 1, ..Counts::default() };
-        assert_eq!(queue(Some(counts)), ["q", "3", "0", "0", "0", "1"]);
+        assert_eq!(queue(None), ["q", "?", "?", "?", "?", "?", "?"]);
+        let counts = Counts { available: 3, consumers: 1, held: 2, ..Counts::default() };
+        assert_eq!(queue(Some(counts)), ["q", "3", "0", "0", "0", "1", "2"]);
     }
 }

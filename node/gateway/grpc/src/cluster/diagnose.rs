@@ -34,7 +34,8 @@ pub(super) async fn diagnose(
         && request.name.is_empty()
         && let Some(cluster) = service.session.overview()?
     {
-        response.problems = cluster.problems.iter().cloned().map(problem_to_wire).collect();
+        let problems = cluster.problems.iter().cloned().chain(service.session.grace_notice());
+        response.problems = problems.map(problem_to_wire).collect();
     }
     Ok(response)
 }

@@ -45,6 +45,7 @@ pub(super) async fn describe_queue(
         leased,
         scheduled,
         moving,
+        held,
         bytes,
         oldest_ms,
         totals,
@@ -67,6 +68,7 @@ pub(super) async fn describe_queue(
         leased,
         scheduled,
         moving,
+        held,
         bytes,
         oldest_ms: oldest_ms.unwrap_or(0),
         sent_total: totals.sent,
@@ -98,8 +100,8 @@ pub(super) async fn list_queues(
     let v1::ListQueuesRequest { prefix, after, limit, counts } = request;
     let (queues, more) = service.session.list_queues(List { prefix, after, limit, counts }).await?;
     let counts = |counts: Counts| {
-        let Counts { available, leased, scheduled, moving, consumers } = counts;
-        wire::Counts { available, leased, scheduled, moving, consumers }
+        let Counts { available, leased, scheduled, moving, held, consumers } = counts;
+        wire::Counts { available, leased, scheduled, moving, held, consumers }
     };
     let queues = queues.into_iter().map(|listed| {
         let QueueListing { queue, queue_id, counts: known, trend: _, message_bytes: _ } = listed;

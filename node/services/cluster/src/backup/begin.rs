@@ -16,6 +16,7 @@ use kontiki_proto::node::{
 use kontiki_shards::{Backoff, Code, Error, Kind, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::restore::BackupId;
+use kontiki_state::switch::Fence;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 use tonic::{Response, Status};
@@ -41,6 +42,8 @@ pub struct BackupInfo {
     pub time_ms: i64,
     /// The cluster's feature level: the version number that enables new behavior after an upgrade.
     pub feature_level: FeatureLevel,
+    /// The time since which a planned switch has stopped the cluster's writes, if that is known.
+    pub fenced_ms: Option<i64>,
     /// The longest time for which the backup paused writes to a shard.
     pub paused: Duration,
     /// The node that has each shard's copy.
@@ -96,6 +99,7 @@ impl Backups {
         match paused {
             Ok(paused) => Ok(BackupInfo {
                 backup,
+                fenced_ms: cluster.fence.filter(Fence::is_active).and(cluster.fenced_ms),
                 cluster_id: cluster.cluster_id,
                 time_ms,
                 feature_level: cluster.feature_level,

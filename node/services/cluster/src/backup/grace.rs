@@ -1,10 +1,11 @@
-//! Chooses the [grace period](kontiki_state::grace) with which data shards finish a restore.
+//! Chooses the [grace period](kontiki_state::grace) and the other terms of a restore's last step.
 
 use futures_util::future::try_join_all;
 use kontiki_shards::{Error, boxed};
-use kontiki_state::catalog::{Catalog, Command};
+use kontiki_state::catalog::{Catalog, Command, FeatureLevel};
+use kontiki_state::era::Era;
 use kontiki_state::grace::GraceChange;
-use kontiki_state::restore::{BackupId, RestoreCommand};
+use kontiki_state::restore::{BackupId, NewEra, QueueEnds, RestoreCommand};
 use kontiki_storage::id::ShardId;
 
 use crate::backup::Backups;
@@ -13,18 +14,28 @@ use crate::backup::Backups;
 const DELAY_MS_MAX: i64 = 60_000;
 
 impl Backups {
-    /// Returns the end of the catalog's period. If the restore was interrupted after that began,
-    /// begins it again, because the data has not been usable meanwhile.
+    /// Returns the terms of a restore that finishes now.
+    pub(super) fn new_era(&self, era: Era, ends: QueueEnds) -> NewEra {
+        let (grace_until_ms, now_ms) = (self.node.grace_until_ms(), self.node.time_ms());
+        let interrupts_leases = self.node.supports(FeatureLevel::RESTORED_LEASES);
+        let is_planned = self.node.catalog.read(|catalog| catalog.has_just_switched(now_ms));
+        NewEra { era, ends, grace_until_ms, interrupts_leases, is_planned }
+    }
+
+    /// Returns the terms for data shards, with the end of the catalog's period. If the restore was
+    /// interrupted after that began, begins it again, because the data was not usable meanwhile.
     #[boxed]
-    pub(super) async fn grace_of_shards(
+    pub(super) async fn era_of_shards(
         &self,
+        era: Era,
         backup: BackupId,
         shards: Vec<ShardId>,
-    ) -> Result<Option<i64>, Error> {
-        let Some(until_ms) = self.node.grace_until_ms() else { return Ok(None) };
+    ) -> Result<NewEra, Error> {
+        let new = self.new_era(era, QueueEnds::new());
+        let Some(until_ms) = new.grace_until_ms.filter(|_| !new.is_planned) else { return Ok(new) };
         let stored_ms = self.node.catalog.read(Catalog::grace).until_ms;
         if stored_ms >= until_ms - DELAY_MS_MAX {
-            return Ok(Some(stored_ms));
+            return Ok(NewEra { grace_until_ms: Some(stored_ms), ..new });
         }
         let status = |shard| self.propose_restore(shard, RestoreCommand::Begin { backup });
         let all = try_join_all(shards.into_iter().map(status)).await?;
@@ -33,6 +44,6 @@ impl Backups {
             self.node.call_catalog(command, self.node.default_deadline()).await?;
             self.node.sync_catalog_all().await;
         }
-        Ok(Some(until_ms))
+        Ok(new)
     }
 }

@@ -16,7 +16,7 @@ use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel};
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{
-    BackupId, NewEra, Progress, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow,
+    BackupId, Progress, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow,
 };
 use kontiki_storage::id::ShardId;
 
@@ -128,8 +128,7 @@ impl Backups {
                 all.insert(queue, end);
                 all
             });
-            let grace_until_ms = self.node.grace_until_ms();
-            era = Some(NewEra { era: Era::at(self.node.time_ms()), ends, grace_until_ms });
+            era = Some(self.new_era(Era::at(self.node.time_ms()), ends));
         }
         let unmarked = self.node.catalog.read(Catalog::unmarked_local_users);
         self.propose_restore(
@@ -152,9 +151,14 @@ impl Backups {
             // know that before the shards accept writes.
             self.node.sync_catalog_all().await;
         }
-        let grace_until_ms = self.grace_of_shards(backup, parts.keys().copied().collect()).await?;
+        let era = match era {
+            Some(era) => {
+                Some(self.era_of_shards(era, backup, parts.keys().copied().collect()).await?)
+            }
+            None => None,
+        };
         let finish = |(shard, parts): (&ShardId, &u64)| {
-            let era = era.map(|era| NewEra { era, ends: QueueEnds::new(), grace_until_ms });
+            let era = era.clone();
             self.propose_restore(*shard, RestoreCommand::Finish { backup, parts: *parts, era })
         };
         try_join_all(others().map(finish)).await?;

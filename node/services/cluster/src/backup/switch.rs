@@ -25,6 +25,8 @@ pub enum SwitchStep {
     Refuse,
     /// The primary accepts writes again.
     Lift,
+    /// The primary learns that the standby is promoted.
+    Finish,
 }
 
 /// The identity of a switch.
@@ -100,13 +102,23 @@ impl Backups {
         let (begun, done) = match step {
             SwitchStep::Fence if own == primary => (Phase::Fencing, Phase::Fenced),
             SwitchStep::Lift if own == primary => (Phase::Lifting, Phase::Lifted),
+            SwitchStep::Finish if own == primary => {
+                self.node
+                    .require_level(FeatureLevel::RESTORED_LEASES, "recording a switch's end")?;
+                let fence = Fence { number, phase: Phase::Finished, standby };
+                return self.propose_switch(ShardId::CATALOG, SwitchCommand::Fence(fence)).await;
+            }
             SwitchStep::Accept | SwitchStep::Refuse if is_standby => {
                 let decision = Decision { number, is_accepted: step == SwitchStep::Accept };
                 return self
                     .propose_switch(ShardId::CATALOG, SwitchCommand::Decide(decision))
                     .await;
             }
-            SwitchStep::Fence | SwitchStep::Lift | SwitchStep::Accept | SwitchStep::Refuse => {
+            SwitchStep::Fence
+            | SwitchStep::Lift
+            | SwitchStep::Accept
+            | SwitchStep::Refuse
+            | SwitchStep::Finish => {
                 let detail = format!(
                     "this step of the switch from cluster {primary} to {standby} is not for \
                      cluster {own}: check the addresses"

@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use kontiki_raft::Shard;
 use kontiki_shards::{Code, Error, Kind, Node, boxed, spawn_for_request};
 use kontiki_state::catalog::{Catalog, Command, FeatureLevel, NodeState, PartitionPlacement};
-use kontiki_state::restore::{BackupId, NewEra, QueueEnds, RestoreCommand, RestoreStatus};
+use kontiki_state::restore::{BackupId, RestoreCommand, RestoreStatus};
 use kontiki_state::{partition, shard};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
@@ -103,11 +103,9 @@ impl Backups {
             for (shard, progress) in shards {
                 // Every node must know the shards that names map to before they accept writes.
                 self.node.sync_catalog_all().await;
-                let grace = self.grace_of_shards(progress.backup, vec![shard]).await;
-                let Ok(grace_until_ms) = grace else { continue };
-                let era = Some(NewEra { era, ends: QueueEnds::new(), grace_until_ms });
                 let (backup, parts) = (progress.backup, progress.done.parts);
-                let finish = RestoreCommand::Finish { backup, parts, era };
+                let Ok(era) = self.era_of_shards(era, backup, vec![shard]).await else { continue };
+                let finish = RestoreCommand::Finish { backup, parts, era: Some(era) };
                 if let Err(error) = self.propose_restore(shard, finish).await {
                     tracing::debug!(%shard, %error, "failed to finish a restore; retrying");
                 }

@@ -4,9 +4,19 @@ use kontiki_state::catalog::Catalog;
 use kontiki_state::grace::PERIOD_MS;
 
 use super::problems::{Problem, ProblemKind, problem};
+use crate::Cluster;
 
-/// Returns the notice about a running period, which older command lines do not mention.
-pub(super) fn running(catalog: &Catalog, now_ms: i64) -> Option<Problem> {
+impl Cluster {
+    /// Returns the notice about a running grace period. It is no fault, so [`latest`](Self::latest)
+    /// omits it.
+    #[must_use]
+    pub fn grace_notice(&self) -> Option<Problem> {
+        let now_ms = self.0.shards.time_ms();
+        self.with_catalog(|catalog| running(catalog, now_ms))
+    }
+}
+
+fn running(catalog: &Catalog, now_ms: i64) -> Option<Problem> {
     let minutes = u64::try_from(catalog.grace().until_ms - now_ms).ok()? / 60_000;
     let text = format!(
         "retention and expiry spare restored or promoted data for another {} h {} min",
@@ -14,7 +24,7 @@ pub(super) fn running(catalog: &Catalog, now_ms: i64) -> Option<Problem> {
         minutes % 60
     );
     let advice = "run `kontiki grace show` to see what is deleted then, and raise the limits of \
-                  the data that you need";
+                  the data that you need. `kontiki queue list` counts expired messages as held";
     Some(Problem { since_ms: now_ms, ..problem(ProblemKind::GracePeriod, text, advice) })
 }
 

@@ -299,13 +299,6 @@ pub(super) fn unencrypted_nodes(nodes: &[NodeDescription]) -> Option<Problem> {
 }
 
 /// Returns the warning about the token issuers whose keys `node` cannot fetch, if there are any.
-pub(super) fn fenced(standby: &str) -> Problem {
-    let text = format!("a planned switch to cluster {standby} has stopped this cluster's writes");
-    let advice = "finish it with `kontiki link promote --planned` and move the clients, or cancel \
-                  it with --undo (docs/operate/standby.md)";
-    problem(ProblemKind::Fenced, text, advice)
-}
-
 pub(super) fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Problem {
     let (nodes, shards) = (Vec::new(), Vec::new());
     Problem { kind, text, advice: advice.into(), since_ms: 0, nodes, shards }

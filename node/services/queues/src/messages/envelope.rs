@@ -181,6 +181,7 @@ mod tests {
             is_sqs_delivery: false,
             ttl_after_delay: false,
             is_restored: false,
+            interrupted: 0,
         };
         OutboxRow { offset: Offset(7), transfer, message, since_ms: 9_000 }
     }

@@ -59,6 +59,7 @@ pub(super) fn apply(
         fence: None,
         switch: None,
         adopts_from: None,
+        fenced_ms: None,
         grace: None,
         autopilot: (init.feature_level >= FeatureLevel::AUTOPILOT)
             .then_some(AutopilotMode::Balance),

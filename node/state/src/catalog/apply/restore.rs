@@ -17,7 +17,6 @@ use crate::catalog::{
 };
 use crate::codec;
 use crate::era::{Era, Lineage};
-use crate::grace::Grace;
 use crate::rejection::Rejection;
 use crate::restore::{NewEra, Progress, QueueEnds, RestoreCommand, RestoreStatus, Step};
 
@@ -175,7 +174,8 @@ fn finish(
     catalog.put_cluster(cluster, batch);
     for mut topic in contents.topics.into_values() {
         topic.cancel_moves("the cluster was restored from a backup");
-        topic.overrides.grace = new_era.and_then(|it| it.grace_until_ms).map(Grace::until);
+        topic.overrides.grace =
+            new_era.and_then(|it| it.grace(topic.overrides.grace, topic.queue.as_deref()));
         catalog.note_grace(&topic, batch);
         catalog.put_topic(topic, batch);
     }

@@ -3,9 +3,13 @@
 use kontiki_storage::batch::WriteBatch;
 
 use crate::catalog::restoring::BackupCatalog;
-use crate::catalog::{Catalog, Cluster, Effect};
+use crate::catalog::{Catalog, Cluster, Effect, FeatureLevel};
 use crate::rejection::Rejection;
+use crate::stamp::Stamp;
 use crate::switch::{Decision, Fence, Phase, SwitchCommand};
+
+/// A switch that takes longer was interrupted, and much of its data may have expired meanwhile.
+const SWITCH_MS_MAX: i64 = 600_000;
 
 impl Catalog {
     /// Returns the fence that stops this cluster's writes, if there is one.
@@ -13,19 +17,38 @@ impl Catalog {
         self.cluster()?.fence.as_ref().filter(|fence| fence.is_active())
     }
 
+    /// Whether this standby has accepted a switch whose fence is so recent that the data needs no
+    /// grace period.
+    pub fn has_just_switched(&self, now_ms: i64) -> bool {
+        let accepted = self.cluster().filter(|it| it.switch.is_some_and(|it| it.is_accepted));
+        accepted
+            .and_then(|it| it.fenced_ms)
+            .is_some_and(|at| now_ms.saturating_sub(at) < SWITCH_MS_MAX)
+    }
+
     /// Applies one step of a switch, as [`apply`](Self::apply) applies a command.
     pub(crate) fn switch(
         &mut self,
+        stamp: Stamp,
         command: SwitchCommand,
         batch: &mut WriteBatch,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
         let mut cluster = self.require_cluster()?.clone();
+        let stores_time = cluster.feature_level >= FeatureLevel::RESTORED_LEASES;
         match command {
             SwitchCommand::Fence(next) if check_fence(self, &cluster, &next)? => {
+                if stores_time && next.phase == Phase::Fencing {
+                    cluster.fenced_ms = Some(stamp.time_ms);
+                }
                 cluster.fence = Some(next);
             }
             SwitchCommand::Decide(next) if check_decision(self, &cluster, next)? => {
+                if stores_time && next.is_accepted {
+                    // A primary at an older feature level has not stored the time.
+                    let backup_ms = self.standby().map(|(_, it)| it.time_ms);
+                    cluster.fenced_ms = primary(self)?.and_then(|it| it.fenced_ms).or(backup_ms);
+                }
                 cluster.switch = Some(next);
             }
             SwitchCommand::Fence(_) | SwitchCommand::Decide(_) => return Ok(()),
@@ -78,8 +101,12 @@ fn has_final_backup(catalog: &Catalog, cluster: &Cluster, number: u64) -> Result
     if !catalog.standby().is_some_and(|(_, standby)| standby.is_complete()) {
         return Ok(false);
     }
-    let parts = catalog.restoring.iter().flat_map(|restoring| &restoring.parts);
-    let primary = BackupCatalog::read(catalog.space, parts.flatten())?.cluster;
     let expected = Fence { number, phase: Phase::Fenced, standby: cluster.cluster_id.clone() };
-    Ok(primary.and_then(|it| it.fence) == Some(expected))
+    Ok(primary(catalog)?.and_then(|it| it.fence) == Some(expected))
+}
+
+/// Returns the cluster row in a standby's backup.
+fn primary(catalog: &Catalog) -> Result<Option<Cluster>, Rejection> {
+    let parts = catalog.restoring.iter().flat_map(|restoring| &restoring.parts);
+    Ok(BackupCatalog::read(catalog.space, parts.flatten())?.cluster)
 }

@@ -1,6 +1,6 @@
 //! The ways in which a delivery ends without an acknowledgement.
 
-use crate::queue::{FailureKind, FailureReport};
+use crate::queue::{FailureKind, FailureReport, QueueState};
 
 /// A failed delivery.
 #[derive(Clone, Copy)]
@@ -17,4 +17,15 @@ pub(super) enum DeliveryEnd<'a> {
     Released,
     /// The message was leased, but never reached a consumer.
     Undelivered,
+    /// A restore or a switch has separated the message from its consumer, which may have seen it.
+    Interrupted,
+}
+
+impl DeliveryEnd<'_> {
+    /// Replaces the end of an [interrupted](QueueState::interrupted_below) lease. Gateways release
+    /// the messages of lost consumers too, so only an error report shows that processing failed.
+    pub(super) fn or_interrupted(self, state: &QueueState, lease: u64) -> Self {
+        let is_reported = matches!(self, Self::Failed(Failure { reason: Some(_), .. }));
+        if lease < state.interrupted_below && !is_reported { Self::Interrupted } else { self }
+    }
 }

@@ -196,12 +196,12 @@ fn settle(
         Action::Release { delay_ms, failed } => {
             let failure = Failure { kind: FailureKind::Released, reason };
             let end = if failed { DeliveryEnd::Failed(failure) } else { DeliveryEnd::Released };
-            release(update, offset, end, delay_ms)?;
+            release(update, (offset, lease), end, delay_ms)?;
         }
         Action::Return => return_undelivered(update, offset, None)?,
         Action::Reject => reject(update, offset, reason)?,
         Action::ChangeVisibility { timeout_ms: 0 } => {
-            release(update, offset, DeliveryEnd::Released, Some(0))?;
+            release(update, (offset, lease), DeliveryEnd::Released, Some(0))?;
         }
         Action::Extend { lease_ms } | Action::ChangeVisibility { timeout_ms: lease_ms } => {
             let until_ms = update.ctx.stamp.time_ms.saturating_add(lease_ms);
@@ -273,7 +273,7 @@ fn return_undelivered(
 
 fn release(
     update: &mut QueueUpdate<'_>,
-    offset: Offset,
+    (offset, lease): (Offset, u64),
     end: DeliveryEnd<'_>,
     delay_ms: Option<i64>,
 ) -> Result<(), Error> {
@@ -284,6 +284,7 @@ fn release(
     if mutant::is(Mutant::AmqpRequeueLooksNew) {
         next.message.acquired = 0;
     }
+    let end = end.or_interrupted(&update.queue.state, lease);
     update.requeue_or_dispose(next, end, delay_ms)
 }
 

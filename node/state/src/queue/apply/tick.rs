@@ -83,11 +83,13 @@ fn expire_leases(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Err
         let delivery =
             *update.queue.deliveries.get(&offset).expect("every deadline belongs to a delivery");
         match delivery.state {
-            DeliveryState::Leased { .. } => {
+            DeliveryState::Leased { lease, .. } => {
                 let next = update.detach_delivery(offset)?;
-                update.queue.state.totals.leases_ended += 1;
                 let failure = Failure { kind: FailureKind::LeaseExpired, reason: None };
-                update.requeue_or_dispose(next, DeliveryEnd::Failed(failure), None)?;
+                let state = &mut update.queue.state;
+                let end = DeliveryEnd::Failed(failure).or_interrupted(state, lease);
+                state.totals.leases_ended += u64::from(matches!(end, DeliveryEnd::Failed(_)));
+                update.requeue_or_dispose(next, end, None)?;
             }
             DeliveryState::Returned { due_ms } if !update.ctx.is_legacy() => {
                 let mut next = update.detach_delivery(offset)?;

@@ -100,6 +100,7 @@ impl QueueUpdate<'_> {
         let step = match end {
             DeliveryEnd::Released => released,
             DeliveryEnd::Undelivered => NewStep { reason: "undelivered", ..released },
+            DeliveryEnd::Interrupted => NewStep { reason: "interrupted", ..released },
             DeliveryEnd::Failed(Failure { kind, reason: report }) => {
                 let kind = match kind {
                     FailureKind::Released if mutant::is(Mutant::SchemasFailureUntracked) => return,

@@ -203,6 +203,10 @@ impl QueueUpdate<'_> {
         let failure = match end {
             DeliveryEnd::Failed(failure) => Some(failure),
             DeliveryEnd::Released | DeliveryEnd::Undelivered => None,
+            DeliveryEnd::Interrupted => {
+                next.message.interrupted = next.message.interrupted.saturating_add(1);
+                None
+            }
         };
         match failure {
             Some(_) => totals.failed += 1,
@@ -290,9 +294,8 @@ impl QueueUpdate<'_> {
         let counts = match (self.settings.attempts_counted, end) {
             (_, DeliveryEnd::Failed(_)) => true,
             (AttemptCounter::Acquired, DeliveryEnd::Released) => !self.ctx.is_legacy(),
-            (AttemptCounter::Failed, DeliveryEnd::Released) | (_, DeliveryEnd::Undelivered) => {
-                false
-            }
+            (AttemptCounter::Failed, DeliveryEnd::Released)
+            | (_, DeliveryEnd::Undelivered | DeliveryEnd::Interrupted) => false,
         };
         counts && self.is_exhausted(next)
     }
@@ -300,7 +303,7 @@ impl QueueUpdate<'_> {
     /// Whether a message has used all the attempts that `attempts_max` allows.
     pub(super) fn is_exhausted(&self, Detached { offset, message, .. }: &Detached) -> bool {
         let attempts = match self.settings.attempts_counted {
-            AttemptCounter::Acquired => message.acquired,
+            AttemptCounter::Acquired => message.acquired.saturating_sub(message.interrupted.into()),
             AttemptCounter::Failed => message.failed,
         };
         let spared = self.queue.state.spared.as_ref().filter(|it| offset.0 < it.end);

@@ -6,7 +6,7 @@ use super::*;
 use crate::era::Era;
 use crate::grace::{self, Grace};
 use crate::queue::DropReason;
-use crate::restore::{NewEra, QueueEnds};
+use crate::restore::NewEra;
 
 const AGE_MS: i64 = 60_000;
 const GRACE_MS: i64 = 100 * AGE_MS;
@@ -29,7 +29,7 @@ impl Fixture {
         let mut new = Shard::new(1);
         new.stamp.time_ms = self.now() + 2 * AGE_MS;
         let grace_until_ms = Some(new.stamp.time_ms + GRACE_MS);
-        let era = NewEra { era: Era(1), ends: QueueEnds::new(), grace_until_ms };
+        let era = NewEra { era: Era(1), grace_until_ms, ..NewEra::default() };
         let shard = self.shard.restored_in_era(new, reload, Some(era));
         Self { shard, reload, settings_version: self.settings_version }
     }
@@ -275,4 +275,32 @@ proptest! {
         });
         assert_eq!(states[0], states[1]);
     }
+}
+
+#[test]
+fn a_planned_switch_keeps_a_running_period_and_begins_one_only_against_deletion_as_unused() {
+    let switch = |old: &mut Fixture| {
+        let (mut new, grace_until_ms) = (Shard::new(1), Some(old.now() + grace::PERIOD_MS));
+        new.stamp = old.shard.stamp;
+        let era = NewEra { era: Era(2), grace_until_ms, is_planned: true, ..NewEra::default() };
+        old.shard = old.shard.restored_in_era(new, true, Some(era));
+    };
+    for auto_delete in [false, true] {
+        let mut fixture = Fixture::new(QueueSettings { auto_delete, ..with_ttl() });
+        fixture.send(3);
+        switch(&mut fixture);
+        fixture.advance(AGE_MS);
+        assert_eq!(fixture.held_and_dropped(), (0, 3));
+        let is_spared =
+            fixture.partition_row().spares(grace::Limit::Unused, Offset(0), fixture.now());
+        assert_eq!(is_spared, auto_delete);
+    }
+    let mut fixture = restored(with_ttl());
+    assert_eq!(fixture.held_and_dropped(), (20, 0));
+    fixture.send(1);
+    switch(&mut fixture);
+    fixture.advance(AGE_MS);
+    assert_eq!(fixture.held_and_dropped(), (20, 1));
+    fixture.advance(GRACE_MS);
+    assert_eq!(fixture.held_and_dropped(), (0, 21));
 }

@@ -114,7 +114,7 @@ pub(super) fn restored_into(old: &mut Fixture, empty: Fixture, minutes: i64) -> 
     let era = NewEra {
         era: Era::at(1_800_000_000_000 + minutes * 60_000),
         ends: QueueEnds::new(),
-        grace_until_ms: None,
+        ..NewEra::default()
     };
     let mut new = Fixture(old.0.restored_in_era(empty.0, true, Some(era)));
     new.0.reload();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::shard::Command;
-use crate::switch::Phase::{Fenced, Fencing, Lifted, Lifting};
+use crate::switch::Phase::{Fenced, Fencing, Finished, Lifted, Lifting};
 use crate::switch::{Decision, Fence, Phase, SwitchCommand};
 use crate::{queue, transaction};
 
@@ -124,6 +124,34 @@ fn a_refusal_is_final_and_a_promoted_standby_cannot_refuse() {
     // A failover stays possible. The primary must then not get its writes back.
     assert!(restore_status(new.apply(promote, &[])).finished);
     assert_conflict(&mut new, decide(2, false), "promoted");
+}
+
+#[test]
+fn a_finished_switch_cannot_be_undone_or_replaced() {
+    let mut old = catalog();
+    steps(&mut old, &[fence(1, Fencing), fence(1, Lifting)]);
+    assert_conflict(&mut old, fence(1, Finished), "undone");
+    steps(&mut old, &[Fencing, Fenced, Finished, Fenced].map(|phase| fence(2, phase)));
+    for step in [fence(2, Lifting), fence(2, Lifted), fence(3, Fencing)] {
+        assert_conflict(&mut old, step, "taken over");
+    }
+    assert_fenced(&mut old, topic("late", None));
+}
+
+#[test]
+fn a_standby_knows_for_how_long_its_primary_has_been_fenced() {
+    let (mut old, mut new) = (catalog(), bootstrapped("new"));
+    let fenced_ms = old.stamp.time_ms;
+    steps(&mut old, &[fence(1, Fencing)]);
+    old.stamp.time_ms += 3_600_000;
+    steps(&mut old, &[fence(1, Fencing), fence(1, Fenced)]);
+    let promote = copy(&mut old, &mut new, 1);
+    let is_recent =
+        |new: &Shard, ms| new.machine.catalog().unwrap().has_just_switched(fenced_ms + ms);
+    assert!(!is_recent(&new, 0), "a failover needs its grace period");
+    steps(&mut new, &[decide(1, true)]);
+    new.apply(promote, &[]).unwrap();
+    assert_eq!([is_recent(&new, 60_000), is_recent(&new, 3_600_000)], [true, false]);
 }
 
 #[test]
