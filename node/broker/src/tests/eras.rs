@@ -2,14 +2,20 @@
 //! issued after the backup was taken.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use kontiki_storage::memory::Disk;
+use kontiki_state::catalog::{FeatureLevel, FeatureRange};
+use kontiki_storage::memory::{CrashRetention, Disk};
+use tokio::time::sleep;
 
 use super::backups::{StoredBackup, back_up};
 use super::failures::headers;
-use super::node::{BEGIN_MS, TestNode, node, node_at};
+use super::node::{BEGIN_MS, TestNode, eventually, node, node_at, node_of_release, node_on};
 use crate::Code;
-use crate::queues::{Action, Message, Redrive, Settle, sequence_of};
+use crate::options::Options;
+use crate::queues::{Action, Message, Receive, Redrive, Settle, sequence_of};
+
+const FIRST_ID: &str = "kontiki.dlq.message-id";
 
 /// Restores a backup into a new cluster, `minutes` after the original was bootstrapped.
 async fn restored(backup: &StoredBackup, minutes: i64) -> TestNode {
@@ -116,4 +122,82 @@ async fn producers_queues_and_redrives_get_ids_that_no_other_cluster_has_issued(
         }
         earlier.push((producer, message, redrive));
     }
+}
+
+/// Receives a message of `jobs` as a push link, and rejects it. Returns its webhook id.
+async fn post(node: &TestNode) -> String {
+    let (queue, consumer) = ("jobs".to_owned(), "link-a-b-0123abcd".to_owned());
+    let receive = Receive { queue, consumer, max: 1, wait_ms: 30_000, ..Receive::default() };
+    let message = node.session.receive(receive).await.unwrap().remove(0);
+    settle(node, "jobs", &message, Action::Reject).await.unwrap();
+    while node.session.describe_queue("jobs").await.unwrap().moving > 0 {
+        sleep(Duration::from_millis(10)).await;
+    }
+    let first = message.headers.iter().find(|it| it.name == FIRST_ID);
+    let first = first.map(|it| String::from_utf8_lossy(it.value.as_deref().unwrap()).into_owned());
+    first.unwrap_or(message.message_id)
+}
+
+/// Redrives all dead letters, and posts the first `count` messages.
+async fn post_again(node: &TestNode, count: usize, remove_headers: &[&str]) -> Vec<String> {
+    let (queue, target) = ("dead".to_owned(), "jobs".to_owned());
+    let remove_headers = remove_headers.iter().map(|it| (*it).to_owned()).collect();
+    node.run_redrive(Redrive { queue, target, remove_headers, ..Redrive::default() }).await;
+    let mut ids = Vec::new();
+    for _ in 0..count {
+        ids.push(Box::pin(post(node)).await);
+    }
+    ids
+}
+
+#[tokio::test(start_paused = true)]
+async fn webhook_ids_differ_between_clusters_and_survive_restores() {
+    let (east, west) = (Box::pin(with_jobs()).await, Box::pin(with_jobs()).await);
+    east.send_one("jobs", vec![1]).await;
+    let backup = back_up(&east.session).await;
+    west.send_one("jobs", vec![2]).await;
+    let first = post(&east).await;
+    let mut ids = BTreeSet::from([first.clone(), post(&west).await]);
+    for minutes in [1, 2] {
+        let new = Box::pin(restored(&backup, minutes)).await;
+        new.send_one("jobs", vec![3]).await;
+        let both = [post(&new).await, post(&new).await];
+        assert_eq!(both[0], first);
+        let newer = Box::pin(restored(&back_up(&new.session).await, 3)).await;
+        assert_eq!(post_again(&newer, 2, &[]).await, both);
+        ids.extend(both);
+    }
+    let renewed = post_again(&east, 1, &[FIRST_ID]).await;
+    assert_eq!(post_again(&east, 1, &[]).await, renewed);
+    ids.extend(renewed);
+    assert!(ids.len() == 5 && ids.iter().all(|it| it.contains('_')), "{ids:?}");
+
+    let seen = headers(&west.receive_one("dead").await);
+    assert_eq!(seen[FIRST_ID], seen["kontiki.dlq.original-id"], "only links get qualified ids");
+    assert!(!seen.contains_key("kontiki.dlq.qualified"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_from_before_an_upgrade_keep_their_webhook_ids() {
+    let newest = FeatureLevel(FeatureLevel::QUALIFIED_IDS.0 - 1);
+    let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
+    let old = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
+    eventually("the node is ready", || old.broker.is_ready().is_ok()).await;
+    old.create_queue("dead", &[]).await;
+    old.create_queue("jobs", &[("dead_letter", "dead")]).await;
+    old.send_one("jobs", vec![1]).await;
+    old.send_one("jobs", vec![2]).await;
+    let mut ids = vec![post(&old).await];
+
+    old.disk.faults().crash(CrashRetention::SYNCED);
+    let node = Box::pin(node_on(old.disk.clone(), Options::default())).await;
+    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
+    while node.session.raise_feature_level(None).await.is_err() {
+        sleep(Duration::from_millis(10)).await;
+    }
+    node.send_one("jobs", vec![3]).await;
+    ids.extend([post(&node).await, post(&node).await]);
+    assert_eq!(ids[..2], ["2-0", "2-1"]);
+    assert!(ids[2].starts_with("2-2_"), "{ids:?}");
+    assert_eq!(post_again(&node, 3, &[]).await, ids);
 }

@@ -1,12 +1,15 @@
 //! Cluster administration: operator commands, and Raft group control requests from other nodes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, InviteRequest};
 use kontiki_raft::ControlError;
 use kontiki_state::catalog::kafka::KafkaCommand;
 use kontiki_state::catalog::{Command, FeatureLevel, MoveReason, NodeState, ReplicaOrder, plan};
+use kontiki_state::partition;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
@@ -14,6 +17,8 @@ use super::{Cluster, is_follower};
 use kontiki_shards::{Code, Error, Kind, boxed};
 
 const PLACEMENT_CHANGED: Code = Code(241);
+/// The longest wait for the shards to adopt a new feature level. Their leaders raise the rest.
+const ADOPTION_WAIT: Duration = Duration::from_secs(2);
 
 /// A planned move of a shard's replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,6 +144,15 @@ impl Cluster {
     pub async fn raise_feature_level(&self, level: Option<u32>) -> Result<u32, Error> {
         let level = level.map_or(FeatureLevel::NEWEST, FeatureLevel);
         self.propose(Command::SetFeatureLevel { level }).await?;
+        // Otherwise the messages of the next seconds would still be stored at the old level.
+        let node = &self.0.shards;
+        if let Some(level) = node.shard_level() {
+            let shards = node.catalog.read(|it| Vec::from_iter(it.serving_shards()));
+            let raise =
+                |it| node.call_partitions_default(it, partition::Command::RaiseLevel { level });
+            let _ =
+                tokio::time::timeout(ADOPTION_WAIT, join_all(shards.into_iter().map(raise))).await;
+        }
         Ok(level.0)
     }
 
