@@ -111,8 +111,8 @@ impl Issuer {
                 name => format!("access.issuers.{name}.split_roles"),
             };
             tracing::warn!(
-                ?user,
-                ?role,
+                user,
+                role,
                 "a token got a role from one word of a string claim: set {setting} to false if \
                  such a string is one name, or to true if it is a list"
             );
