@@ -18,6 +18,11 @@ pub enum SwitchCommand {
     /// Stores a decision in the standby's catalog.
     #[n(1)]
     Decide(#[n(0)] Decision),
+    /// Like `Fence`, for the catalog's first step, with the wall-clock time. The command's own time
+    /// stays ahead after a wrong clock, so it cannot be compared with another cluster's. Requires
+    /// the feature level [`RESTORED_LEASES`](crate::catalog::FeatureLevel::RESTORED_LEASES).
+    #[n(2)]
+    Begin(#[n(0)] Fence, #[n(1)] i64),
 }
 
 /// The last switch of a primary. It stays stored after it is lifted, to refuse delayed commands.

@@ -84,7 +84,7 @@ pub struct Cluster {
     /// messages.
     #[n(15)]
     pub adopts_from: Option<u64>,
-    /// The time at which the last planned switch from or to this cluster fenced its primary.
+    /// The wall-clock time at which the last planned switch from or to this cluster began.
     /// Recorded only at feature level [`FeatureLevel::RESTORED_LEASES`] or higher.
     #[n(16)]
     pub fenced_ms: Option<i64>,

@@ -8,7 +8,6 @@ use crate::catalog::{self, Catalog, FeatureLevel};
 use crate::mutant::{self, Mutant};
 use crate::rejection::Rejection;
 use crate::restore::RestoreCommand;
-use crate::stamp::Stamp;
 use crate::switch::{Fence, SwitchCommand};
 use crate::{codec, partition};
 
@@ -22,14 +21,12 @@ pub(super) fn load(view: &dyn View, space: Space) -> Result<Option<Fence>, Error
 
 pub(super) fn apply(
     machine: &mut ShardMachine,
-    (stamp, command): (Stamp, SwitchCommand),
+    command: SwitchCommand,
     batch: &mut WriteBatch,
     effects: &mut Vec<catalog::Effect>,
 ) -> Outcome {
     match (machine, command) {
-        (ShardMachine::Catalog(catalog), command) => {
-            catalog.switch(stamp, command, batch, effects)?
-        }
+        (ShardMachine::Catalog(catalog), command) => catalog.switch(command, batch, effects)?,
         (ShardMachine::Partitions(partitions, queues, fence, _), SwitchCommand::Fence(next)) => {
             super::machine::begin(partitions, queues, batch);
             if next.advances(fence.as_ref())? && !mutant::is(Mutant::FenceOnlyInCatalog) {
@@ -41,7 +38,10 @@ pub(super) fn apply(
                 batch.put(Family::State, key::fence(partitions.space()), row);
             }
         }
-        (ShardMachine::Partitions(partitions, ..), SwitchCommand::Decide(_)) => {
+        (
+            ShardMachine::Partitions(partitions, ..),
+            SwitchCommand::Begin(..) | SwitchCommand::Decide(_),
+        ) => {
             return Err(Rejection::WrongShard { shard: partitions.space().shard });
         }
         (ShardMachine::Restoring(shard, _), _) => {

@@ -131,7 +131,7 @@ impl ShardMachine {
                 restore::discard_unused(self, context, partition)?
             }
             (Ok(Command::Switch(step)), _) => {
-                fence::apply(self, (context.stamp, step), context.batch, catalog_effects)
+                fence::apply(self, step, context.batch, catalog_effects)
             }
             (Ok(Command::Restore(request)), _) => {
                 restore::apply(self, context, catalog_effects, &request)?.map(Reply::Restored)

@@ -16,9 +16,9 @@ const DELAY_MS_MAX: i64 = 60_000;
 impl Backups {
     /// Returns the terms of a restore that finishes now.
     pub(super) fn new_era(&self, era: Era, ends: QueueEnds) -> NewEra {
-        let (grace_until_ms, now_ms) = (self.node.grace_until_ms(), self.node.time_ms());
+        let (grace_until_ms, wall_ms) = (self.node.grace_until_ms(), self.node.wall_ms());
         let interrupts_leases = self.node.supports(FeatureLevel::RESTORED_LEASES);
-        let is_planned = self.node.catalog.read(|catalog| catalog.has_just_switched(now_ms));
+        let is_planned = self.node.catalog.read(|catalog| catalog.has_just_switched(wall_ms));
         NewEra { era, ends, grace_until_ms, interrupts_leases, is_planned }
     }
 

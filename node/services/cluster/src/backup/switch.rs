@@ -128,7 +128,15 @@ impl Backups {
         };
         let propose = |shard, phase| {
             let fence = Fence { number, phase, standby: standby.clone() };
-            self.propose_switch(shard, SwitchCommand::Fence(fence))
+            let is_timed =
+                phase == Phase::Fencing && self.node.supports(FeatureLevel::RESTORED_LEASES);
+            self.propose_switch(
+                shard,
+                match is_timed {
+                    true => SwitchCommand::Begin(fence, self.node.wall_ms()),
+                    false => SwitchCommand::Fence(fence),
+                },
+            )
         };
         propose(ShardId::CATALOG, begun).await?;
         // No shard is added from here on, unless the fence is lifted: then none needs a command.

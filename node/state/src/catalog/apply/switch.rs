@@ -5,11 +5,10 @@ use kontiki_storage::batch::WriteBatch;
 use crate::catalog::restoring::BackupCatalog;
 use crate::catalog::{Catalog, Cluster, Effect, FeatureLevel};
 use crate::rejection::Rejection;
-use crate::stamp::Stamp;
 use crate::switch::{Decision, Fence, Phase, SwitchCommand};
 
 /// A switch that takes longer was interrupted, and much of its data may have expired meanwhile.
-const SWITCH_MS_MAX: i64 = 600_000;
+const SWITCH_MS_MAX: u64 = 600_000;
 
 impl Catalog {
     /// Returns the fence that stops this cluster's writes, if there is one.
@@ -18,18 +17,15 @@ impl Catalog {
     }
 
     /// Whether this standby has accepted a switch whose fence is so recent that the data needs no
-    /// grace period.
-    pub fn has_just_switched(&self, now_ms: i64) -> bool {
+    /// grace period. A fence far in the future has a wrong time, and proves nothing.
+    pub fn has_just_switched(&self, wall_ms: i64) -> bool {
         let accepted = self.cluster().filter(|it| it.switch.is_some_and(|it| it.is_accepted));
-        accepted
-            .and_then(|it| it.fenced_ms)
-            .is_some_and(|at| now_ms.saturating_sub(at) < SWITCH_MS_MAX)
+        accepted.and_then(|it| it.fenced_ms).is_some_and(|at| wall_ms.abs_diff(at) < SWITCH_MS_MAX)
     }
 
     /// Applies one step of a switch, as [`apply`](Self::apply) applies a command.
     pub(crate) fn switch(
         &mut self,
-        stamp: Stamp,
         command: SwitchCommand,
         batch: &mut WriteBatch,
         effects: &mut Vec<Effect>,
@@ -38,10 +34,10 @@ impl Catalog {
         let stores_time = cluster.feature_level >= FeatureLevel::RESTORED_LEASES;
         match command {
             SwitchCommand::Fence(next) if check_fence(self, &cluster, &next)? => {
-                if stores_time && next.phase == Phase::Fencing {
-                    cluster.fenced_ms = Some(stamp.time_ms);
-                }
                 cluster.fence = Some(next);
+            }
+            SwitchCommand::Begin(next, wall_ms) if check_fence(self, &cluster, &next)? => {
+                (cluster.fence, cluster.fenced_ms) = (Some(next), Some(wall_ms));
             }
             SwitchCommand::Decide(next) if check_decision(self, &cluster, next)? => {
                 if stores_time && next.is_accepted {
@@ -51,7 +47,9 @@ impl Catalog {
                 }
                 cluster.switch = Some(next);
             }
-            SwitchCommand::Fence(_) | SwitchCommand::Decide(_) => return Ok(()),
+            SwitchCommand::Fence(_) | SwitchCommand::Begin(..) | SwitchCommand::Decide(_) => {
+                return Ok(());
+            }
         }
         self.put_cluster(cluster, batch);
         self.finish_command(true, batch, effects);

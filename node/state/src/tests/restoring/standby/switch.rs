@@ -141,17 +141,18 @@ fn a_finished_switch_cannot_be_undone_or_replaced() {
 #[test]
 fn a_standby_knows_for_how_long_its_primary_has_been_fenced() {
     let (mut old, mut new) = (catalog(), bootstrapped("new"));
-    let fenced_ms = old.stamp.time_ms;
-    steps(&mut old, &[fence(1, Fencing)]);
-    old.stamp.time_ms += 3_600_000;
-    steps(&mut old, &[fence(1, Fencing), fence(1, Fenced)]);
+    // The primary's own time is ahead, after a wrong clock.
+    let fenced_ms = old.stamp.time_ms - 10_800_000;
+    let first = Fence { number: 1, phase: Fencing, standby: "new".to_owned() };
+    let begin = |ms| Command::Switch(SwitchCommand::Begin(first.clone(), fenced_ms + ms));
+    steps(&mut old, &[begin(0), begin(3_600_000), fence(1, Fenced)]);
     let promote = copy(&mut old, &mut new, 1);
     let is_recent =
         |new: &Shard, ms| new.machine.catalog().unwrap().has_just_switched(fenced_ms + ms);
     assert!(!is_recent(&new, 0), "a failover needs its grace period");
     steps(&mut new, &[decide(1, true)]);
     new.apply(promote, &[]).unwrap();
-    assert_eq!([is_recent(&new, 60_000), is_recent(&new, 3_600_000)], [true, false]);
+    assert_eq!([-3_600_000, 60_000, 3_600_000].map(|ms| is_recent(&new, ms)), [false, true, false]);
 }
 
 #[test]
