@@ -79,7 +79,7 @@ calls! {
     cluster_client Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     /// Returns the queues, groups, subscriptions and transactions that need attention.
     cluster_client Always diagnose(DiagnoseRequest) -> DiagnoseResponse;
-    /// Like [`Admin::describe_queue`], and reports held messages and the usage of the queue's limits.
+    /// Like [`Admin::describe_queue`], and reports held messages and the usage of limits.
     queue_client Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
     /// Like [`Admin::list_queues`], and counts held messages.
     queue_client Always list_queues(ListQueuesRequest) -> ListQueuesResponse;

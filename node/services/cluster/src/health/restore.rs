@@ -1,4 +1,4 @@
-//! Reports a cluster that serves no clients, because it is a standby, is fenced, or is being restored.
+//! Reports a cluster that serves no clients, because it is a standby, fenced or being restored.
 //!
 //! Its nodes stay ready: otherwise a load balancer would not pass on the rest of the backup.
 

@@ -1,5 +1,5 @@
-//! Tests that a queue restored from a backup behaves like the original, except that the leases which
-//! a restore or a fence has interrupted use up no attempt.
+//! Tests that a queue restored from a backup behaves like the original, except that the leases
+//! which a restore or a fence has interrupted use up no attempt.
 
 use super::*;
 use crate::era::Era;
