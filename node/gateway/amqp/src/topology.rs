@@ -39,7 +39,7 @@ pub use self::binding::{Binding, Destination};
 pub use self::declare::{DeclareQueue, DeclaredQueue};
 pub use self::error::AmqpError;
 pub use self::exchange::DeclareExchange;
-pub use self::file::{DeclaredSettings, declared_settings, file_declaration};
+pub use self::file::{DeclaredSettings, declared_settings, file_declaration, with_policy_route};
 pub use self::host::VirtualHost;
 pub use self::hosts::{Hosts, is_remote_guest};
 pub use self::policy::{EffectivePolicy, Policies, Policy};

@@ -1,13 +1,18 @@
 //! Applies policies to queues that a client declares after another protocol has created them. Such
 //! a queue's own settings count as its arguments.
+//!
+//! A declaration never drops stored data. A queue's state machine spares its messages. A stream is
+//! trimmed only from its start, so a lower retention waits until its earlier records are gone.
+
+use std::ops::Range;
 
 use kontiki_broker::queues::{Overflow, QueueSettings};
 use kontiki_broker::topics::adoption;
 use kontiki_broker::topics::queue_settings::{set, show};
-use kontiki_broker::{Error, Kind, boxed};
+use kontiki_broker::{Error, FeatureLevel, Kind, boxed};
 
 use super::queue::{DECLARATION_LABEL, Declaration};
-use super::settings::arguments_of;
+use super::settings::{SettingsMap, arguments_of};
 use super::{Arguments, Queue, VirtualHost};
 
 /// Returns the settings of an adopted queue in the virtual host `host`, including its label.
@@ -55,6 +60,12 @@ pub fn with_policy(
     Ok(applied)
 }
 
+/// Whether `new` is a stricter limit. A negative or missing one is unlimited.
+pub(super) fn is_lower(new: Option<&String>, old: Option<&String>) -> bool {
+    let limit = |text: Option<&String>| text.and_then(|it| it.parse().ok()).unwrap_or(u64::MAX);
+    limit(new) < limit(old)
+}
+
 impl VirtualHost {
     /// Puts a queue under the policies. It stays usable if its settings exclude those of a policy.
     pub(super) async fn adopt(&self, queue: &Queue) -> Result<(), Error> {
@@ -67,6 +78,52 @@ impl VirtualHost {
             }
             done => done,
         }
+    }
+
+    /// Declares an existing topic as a stream. Its retention ignores the arguments.
+    pub(super) async fn adopt_stream(
+        &self,
+        stream: &Queue,
+        mut declaration: Declaration,
+    ) -> Result<(), Error> {
+        let policy = self.policies().of_queue(&stream.name, stream.kind).definition;
+        let before = declaration.settings(self.name());
+        let mut changes = Declaration { policy, ..declaration.clone() }.settings(self.name());
+        changes.retain(|name, value| before.get(name) != Some(value));
+        if !self.lowered(stream, &changes).await?.is_empty() {
+            let offsets = self.offsets(stream).await?;
+            if !offsets.iter().all(Range::is_empty) {
+                declaration.spared_to = offsets.iter().map(|it| it.end).collect();
+            }
+        }
+        if !declaration.spared_to.is_empty() && !self.can_spare() {
+            return Ok(());
+        }
+        self.mark_stream(&stream.native, &declaration).await
+    }
+
+    /// Returns the offsets of the records in each partition of a stream.
+    pub(super) async fn offsets(&self, stream: &Queue) -> Result<Vec<Range<u64>>, Error> {
+        let partitions = self.system.describe_topic(&stream.native).await?.partitions;
+        let known =
+            partitions.iter().map(|it| it.size.map(|it| it.log_start_offset..it.high_watermark));
+        known.collect::<Option<_>>().ok_or_else(|| Error::unknown_topic(&stream.native))
+    }
+
+    /// Returns the names of the `changes` that lower a stream's current retention.
+    pub(super) async fn lowered(
+        &self,
+        stream: &Queue,
+        changes: &SettingsMap,
+    ) -> Result<Vec<&'static str>, Error> {
+        let (mut current, _) = Box::pin(self.system.topic_settings(&stream.native)).await?;
+        current.retain(|it| is_lower(changes.get(it.name), Some(&it.value)));
+        Ok(current.iter().map(|it| it.name).filter(|it| it.starts_with("retention_")).collect())
+    }
+
+    /// If not, a policy that could drop stored data waits for a later declaration.
+    fn can_spare(&self) -> bool {
+        self.session.has_feature_level(FeatureLevel::SPARED_MESSAGES)
     }
 
     async fn is_adopted(&self, queue: &Queue) -> bool {
@@ -84,6 +141,13 @@ impl VirtualHost {
         }
         let policy = self.policies().of_queue(&queue.name, queue.kind).definition;
         let applied = with_policy(own.as_ref().unwrap_or(&current), &policy, self.name())?;
+        if own.is_none()
+            && !self.can_spare()
+            && applied.is_stricter_than(&current)
+            && self.system.describe_queue(&queue.native).await?.bytes > 0
+        {
+            return Ok(());
+        }
         let (old, mut new) = (show(&current), show(&applied));
         let reset = old.keys().filter(|name| !new.contains_key(*name)).cloned().collect();
         // Setting the base of the backoff can change its other parts.

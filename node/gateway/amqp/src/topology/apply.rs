@@ -6,6 +6,7 @@ use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::exchanges::AlterExchange;
 use kontiki_broker::{Error, FeatureLevel, Kind, boxed};
 
+use super::adoption::is_lower;
 use super::exchange::DeclareExchange;
 use super::queue::{DECLARATION_LABEL, Declaration};
 use super::{AmqpError, Queue, QueueType, VirtualHost};
@@ -44,7 +45,8 @@ impl VirtualHost {
             let is_outdated = !queue.declaration.limits_ready
                 && !queue.declaration.foreign
                 && host.supports_ready_limits(queue.kind);
-            if policy != queue.declaration.policy || is_outdated {
+            let is_waiting = !queue.declaration.spared_to.is_empty();
+            if policy != queue.declaration.policy || is_outdated || is_waiting {
                 changes.push(queue.name);
             }
         }
@@ -80,15 +82,24 @@ impl VirtualHost {
     /// Makes one attempt to apply the policies to a queue. Reads the queue and the policies anew,
     /// because they may have changed since the update was requested.
     async fn apply_once(&self, name: &str) -> Result<(), Error> {
-        let Some(queue) = self.find(name)?.filter(Queue::is_declared) else { return Ok(()) };
+        let Some(mut queue) = self.find(name)?.filter(Queue::is_declared) else { return Ok(()) };
         if queue.declaration.foreign {
             return self.apply_to_foreign(&queue).await;
         }
         let policy = self.policies().of_queue(name, queue.kind).definition;
+        if !queue.declaration.spared_to.is_empty() {
+            let offsets = self.offsets(&queue).await?;
+            if offsets.iter().zip(&queue.declaration.spared_to).all(|(it, end)| it.start >= *end) {
+                // The policy now applies as if it were the first.
+                (queue.declaration.spared_to, queue.declaration.policy) = Default::default();
+            } else if policy == queue.declaration.policy {
+                return Ok(());
+            }
+        }
         let before = queue.declaration.settings(self.name());
         let is_first_policy = queue.declaration.policy.is_empty();
         let limits_ready = queue.declaration.limits_ready || self.supports_ready_limits(queue.kind);
-        let mut declaration = Declaration { policy, limits_ready, ..queue.declaration };
+        let mut declaration = Declaration { policy, limits_ready, ..queue.declaration.clone() };
         let overridden = std::mem::take(&mut declaration.overridden);
         let mut set = declaration.settings(self.name());
         // If the policy changes the dead-letter exchange or routing key, replace both. Mixing a new
@@ -108,6 +119,14 @@ impl VirtualHost {
                 for setting in current {
                     if setting.is_overridden && before.get(setting.name) != Some(&setting.value) {
                         set.remove(setting.name);
+                    }
+                }
+            }
+            if !declaration.spared_to.is_empty() {
+                // Only a limit that an operator has lowered since applies to the earlier records.
+                for name in self.lowered(&queue, &set).await? {
+                    if is_first_policy || !is_lower(set.get(name), before.get(name)) {
+                        set.remove(name);
                     }
                 }
             }

@@ -237,10 +237,8 @@ impl VirtualHost {
         desired: Option<&Declaration>,
     ) -> Result<(u32, u32), Error> {
         match desired {
-            // The client declares an existing topic as a stream. The topic keeps its retention
-            // settings.
             Some(desired) if queue.kind == QueueType::Stream && !queue.is_declared() => {
-                self.mark_stream(&queue.native, desired).await?;
+                self.adopt_stream(queue, desired.clone()).await?;
             }
             _ if queue.kind == QueueType::Stream => {}
             Some(_) if !queue.is_declared() && self.session.is_adoptable(queue.id) => {

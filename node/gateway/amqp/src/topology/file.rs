@@ -1,10 +1,13 @@
 //! The declarations of the queues in a file of definitions.
 
+use kontiki_broker::host;
+use kontiki_broker::queues::{Overflow, QueueSettings};
+use kontiki_broker::topics::adoption;
 use serde::Deserialize as _;
 
 use super::queue::{DECLARATION_LABEL, Declaration};
 use super::settings::SettingsMap;
-use super::{AmqpError, Arguments, QueueType, validation};
+use super::{AmqpError, Arguments, Policies, QueueType, validation, with_policy};
 
 const TYPE: &str = "x-queue-type";
 const RESOURCE: &str = "the queue";
@@ -38,6 +41,39 @@ pub fn declared_settings(label: &str, host: &str) -> DeclaredSettings {
     }
     settings.values.insert(format!("label.{DECLARATION_LABEL}"), label.to_owned());
     settings
+}
+
+/// Returns valid settings with the dead-letter route that `policies` will give the queue `native`;
+/// `None` if its policy stays the same.
+#[must_use]
+pub fn with_policy_route(
+    native: &str,
+    stored: &QueueSettings,
+    policies: &Policies,
+) -> Option<QueueSettings> {
+    let (host, name) = host::split(native);
+    let declared: Declaration = serde_json::from_str(stored.labels.get(DECLARATION_LABEL)?).ok()?;
+    let policy = policies.of_queue(name, declared.kind).definition;
+    if policy == declared.policy {
+        return None;
+    }
+    if let Some(own) = adoption::own_settings(stored) {
+        return with_policy(&own, &policy, &host).ok();
+    }
+    let route = |declaration: &Declaration| {
+        let mut all = declaration.settings(&host);
+        ["dead_letter_exchange", "dead_letter_routing_key"]
+            .map(|name| all.remove(name).filter(|it| !it.is_empty()))
+    };
+    let (old, new) = (route(&declared), route(&Declaration { policy, ..declared }));
+    let [dead_letter_exchange, dead_letter_routing_key] = (new != old).then_some(new)?;
+    let overflow = Overflow::Reject;
+    Some(QueueSettings {
+        dead_letter_exchange,
+        dead_letter_routing_key,
+        overflow,
+        ..stored.clone()
+    })
 }
 
 /// Returns the declaration of a queue whose file states `arguments`, and which has `stored` now. A

@@ -25,6 +25,8 @@ const GRACE_PASSES: u8 = 3;
 /// consecutive passes. Passes are counted instead of time, because a node that regains a quorum
 /// has not yet reached the nodes that it lost through its own isolation.
 const NODE_LOST_PASSES: u32 = 10;
+/// Number of passes between two checks of the streams whose policy waits for earlier records to go.
+const SPARED_PASSES: u8 = 5;
 
 #[derive(Default)]
 struct MaintenanceState {
@@ -45,6 +47,10 @@ struct MaintenanceState {
     limits_ready: bool,
     /// Number of maintenance passes left to wait before changed policies are applied.
     grace: u8,
+    /// Whether a stream's policy waits for earlier records to go.
+    has_spared: bool,
+    /// Number of passes since such streams were checked.
+    spared_passes: u8,
 }
 
 impl MaintenanceState {
@@ -164,13 +170,14 @@ impl Hosts {
                 tracing::debug!(queue, %error, "failed to delete exclusive queue; retrying");
             }
         }
+        state.spared_passes = (state.spared_passes + 1) % SPARED_PASSES;
         if state.grace > 0 {
             state.grace -= 1;
         } else if !leads_catalog(&cluster) {
             // Forget which policies were applied: they may change while another node leads the
             // catalog.
             state.applied = None;
-        } else if state.applied != Some(version) {
+        } else if state.applied != Some(version) || state.has_spared && state.spared_passes == 0 {
             // Confirm that the catalog is current, so that a deposed leader does not apply outdated
             // policies.
             session.catalog_barrier().await?;
@@ -201,8 +208,10 @@ impl Hosts {
             state.remove_queue(queue);
         }
         let mut count = 0;
+        state.has_spared = false;
         for queue in hosts.into_values().flat_map(|(_, queues)| queues) {
             count += 1;
+            state.has_spared |= !queue.declaration.spared_to.is_empty();
             let Some((node, connection)) = queue.declaration.owner else { continue };
             if node == session.node().0 {
                 lock(&self.0.unchecked).insert(connection.clone());

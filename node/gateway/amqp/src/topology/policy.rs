@@ -1,9 +1,10 @@
 //! Policies: arguments for all queues and exchanges whose names match a pattern.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
-use kontiki_broker::Component;
 use kontiki_broker::access::Pattern;
+use kontiki_broker::{Component, Parameter};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -105,8 +106,15 @@ impl VirtualHost {
     /// Returns the compiled policies of the virtual host.
     #[must_use]
     pub fn policies(&self) -> Policies {
+        Policies::new(|component| self.system.parameters(component, Some(self.name())))
+    }
+}
+
+impl Policies {
+    /// Compiles the policies that `rows` returns for each component.
+    pub fn new(rows: impl Fn(Component) -> Vec<Arc<Parameter>>) -> Self {
         let compile = |component| {
-            let rows = self.system.parameters(component, Some(self.name()));
+            let rows = rows(component);
             let compiled = rows.iter().filter_map(|row| {
                 let policy: Policy = serde_json::from_str(&row.value).ok()?;
                 let pattern = Pattern::new(&policy.pattern).ok()?;
@@ -118,11 +126,9 @@ impl VirtualHost {
         };
         let (ordinary, operator) = (compile(Component::Policy), compile(Component::OperatorPolicy));
         let is_slow = ordinary.iter().chain(&operator).any(|one| one.pattern.needs_backtracking());
-        Policies { ordinary, operator, is_slow }
+        Self { ordinary, operator, is_slow }
     }
-}
 
-impl Policies {
     /// Lets other tasks run if a pattern needs backtracking, with which one match can take many
     /// milliseconds. A loop over all queues or exchanges calls this for each.
     pub async fn yield_if_slow(&self) {

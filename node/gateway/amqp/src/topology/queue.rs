@@ -62,6 +62,10 @@ pub(super) struct Declaration {
     /// not change, because an operator had overridden that policy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) overridden: Vec<String>,
+    /// For an existing topic that a client has declared as a stream: the end of each partition at
+    /// that time. Its policy does not lower its retention until those records are gone.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) spared_to: Vec<u64>,
     /// Whether this quorum queue supports message priorities even without `x-max-priority`. False
     /// if it was declared before the cluster's feature level allowed that.
     pub(super) default_priorities: bool,
