@@ -22,8 +22,10 @@ use crate::invocation::destructive;
 /// Make topics, queues, exchanges, schemas and rules match a file
 ///
 /// The whole file is validated before the first change. A setting that the file omits is reset to
-/// its default. A file that begins with `owner = "NAME"` owns the objects that it defines. Requires
-/// the role `administrator`.
+/// its default. A file that begins with `owner = "NAME"` owns the objects that it defines: its
+/// omitted rules, bindings and permissions are always deleted, and the plan names its other omitted
+/// objects. The plan also says which existing objects it opens, and to whom. Requires the role
+/// `administrator`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Example file:
@@ -48,10 +50,12 @@ pub struct ApplyArgs {
     /// Also delete the objects that the file does not define; with an owner, only its own
     #[arg(long)]
     prune: bool,
-    /// With --prune: delete only objects whose names start with this prefix
+    /// Limit --prune to names with this prefix; an owner's omitted rules, bindings and permissions
+    /// are deleted anyway
     #[arg(long, requires = "prune")]
     prefix: Option<String>,
-    /// With --prune: delete only objects of these comma-separated kinds
+    /// Limit --prune to these comma-separated kinds; an owner's omitted rules, bindings and
+    /// permissions are deleted anyway
     #[arg(long, requires = "prune", value_delimiter = ',', value_parser = kinds())]
     kind: Vec<String>,
     /// Allow changes that can drop data, such as lowering a retention or deleting a queue
@@ -101,7 +105,7 @@ pub(super) async fn run(args: ApplyArgs, globals: &Globals) -> Result<(), Comman
     let (file, definitions) = File::read(&args.file)?;
     let mut request = latest::PlanDefinitionsRequest::default();
     request.definitions = definitions;
-    // An owner's rules and bindings are deleted even without --prune.
+    // An owner's rules, bindings and permissions are deleted even without --prune.
     let deletes = args.prune || !request.definitions.is_empty();
     if file.is_empty() && deletes && args.prefix.is_none() {
         return Err(CommandError::usage(if args.prune {
@@ -112,19 +116,19 @@ pub(super) async fn run(args: ApplyArgs, globals: &Globals) -> Result<(), Comman
     }
     request.prune = args.prune.then(|| scope(args.kind, args.prefix));
     let admin = globals.client()?.admin().latest();
-    let latest::PlanDefinitionsResponse { changes, errors, .. } =
-        admin.plan_definitions(request).await?;
+    let plan = admin.plan_definitions(request).await?;
+    let latest::PlanDefinitionsResponse { changes, errors, .. } = &plan;
     let located =
         errors.iter().map(|it| format!("{}: {}", file.place(it.index, &it.key), it.message));
     file::refuse(&located.collect::<Vec<_>>())?;
-    let printed = report::plan(&changes, &file, globals.is_json());
+    let printed = report::plan(&plan, &file, globals.is_json());
     // A closed pipe must not end the command with success before its changes are made.
     printed.or_else(|error| if error.is_closed_pipe() { Ok(()) } else { Err(error) })?;
     if !args.dry_run {
-        require_consent(&changes, args.allow_data_loss, globals)?;
-        Box::pin(execute(&admin, &changes, &file)).await?;
+        require_consent(changes, args.allow_data_loss, globals)?;
+        Box::pin(execute(&admin, changes, &file)).await?;
     }
-    if globals.is_json() { Ok(()) } else { output::line(&report::summary(&changes, args.dry_run)) }
+    if globals.is_json() { Ok(()) } else { output::line(&report::summary(changes, args.dry_run)) }
 }
 
 fn require_consent(

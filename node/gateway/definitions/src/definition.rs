@@ -112,13 +112,23 @@ impl Definition {
     /// Returns the titles of the objects without which this one is deleted or stops working.
     pub(crate) fn needs(&self) -> Vec<String> {
         let mut needs = self.object().needs();
-        if matches!(self, Self::Parameter(_) | Self::Topic(_) | Self::Queue(_) | Self::Exchange(_))
-        {
-            let name = self.object().name();
-            let (vhost, _) = host::split(&name);
-            needs.extend((vhost != host::DEFAULT).then(|| format!("parameter vhost {vhost:?}")));
-        }
+        needs.extend(self.host_title());
         needs
+    }
+
+    /// Returns the title of the virtual host whose deletion includes this object.
+    pub(crate) fn host_title(&self) -> Option<String> {
+        let name = self.object().name();
+        let (vhost, _) = host::split(&name);
+        let has_host = matches!(
+            self,
+            Self::Parameter(_) | Self::Topic(_) | Self::Queue(_) | Self::Exchange(_)
+        );
+        (has_host && vhost != host::DEFAULT).then(|| format!("parameter vhost {vhost:?}"))
+    }
+
+    pub(crate) fn is_replaceable(&self) -> bool {
+        self.object().is_replaceable()
     }
 
     pub(crate) fn likenesses(&self) -> Vec<String> {

@@ -47,8 +47,13 @@ pub(crate) trait Object {
         Vec::new()
     }
 
-    /// For a kind without names, where an edit makes a new object: returns parts of the identity,
-    /// one of which the object shares with its form before an edit.
+    /// Whether its owner's plan deletes it without pruning, once the file omits it. Such an object
+    /// has no name of its own, so an edit makes a new one, which must replace it.
+    fn is_replaceable(&self) -> bool {
+        false
+    }
+
+    /// Returns texts of which the object shares one with its form before an edit or a renaming.
     fn likenesses(&self) -> Vec<String> {
         Vec::new()
     }

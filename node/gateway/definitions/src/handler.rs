@@ -6,7 +6,7 @@ use kontiki_broker::{Error, Session};
 use kontiki_gateway::definitions::DefinitionHandler;
 use kontiki_proto::latest as v1;
 
-use crate::{Change, Definition, Owned, Problem, Scope};
+use crate::{Change, Definition, Note, Owned, Plan, Problem, Scope};
 
 /// The implementation to pass to the gRPC gateway.
 #[derive(Debug)]
@@ -36,7 +36,11 @@ impl DefinitionHandler for Handler {
             let prune = request.prune.map(scope_from_wire);
             let mut response = v1::PlanDefinitionsResponse::default();
             match crate::plan(session, &request.definitions, prune.as_ref()).await? {
-                Ok(changes) => response.changes = changes.into_iter().map(change_to_wire).collect(),
+                Ok(Plan { changes, left_behind, opened }) => {
+                    response.changes = changes.into_iter().map(change_to_wire).collect();
+                    response.left_behind = left_behind.into_iter().map(note_to_wire).collect();
+                    response.opened = opened.into_iter().map(note_to_wire).collect();
+                }
                 Err(problems) => {
                     response.errors = problems.into_iter().map(problem_to_wire).collect()
                 }
@@ -98,6 +102,12 @@ fn change_to_wire(change: Change) -> v1::DefinitionChange {
     (wire.action, wire.index, wire.differences) = (action.to_owned(), index, report.differences);
     (wire.object, wire.definition) = (definition.title(), json);
     (wire.data_loss, wire.warnings) = (report.data_loss, report.warnings);
+    wire
+}
+
+fn note_to_wire(Note { object, detail }: Note) -> v1::DefinitionNote {
+    let mut wire = v1::DefinitionNote::default();
+    (wire.object, wire.detail) = (object, detail);
     wire
 }
 

@@ -10,6 +10,7 @@
 //! * `definition`: an object of any kind; `kinds`: one module for each; `texts`: maps of settings
 //! * `edit`: the steps for one object; `planner`: those for all; `data_loss`: their risks
 //! * `ownership`: the owners of objects; `pruning`: those a file omits; `contents`: their sizes
+//! * `opened`: the existing objects on which a plan adds rights
 
 // The broker's futures are deeply nested.
 #![recursion_limit = "256"]
@@ -20,6 +21,7 @@ mod definition;
 mod edit;
 mod handler;
 mod kinds;
+mod opened;
 mod ownership;
 mod planner;
 mod pruning;
@@ -39,10 +41,7 @@ pub use self::edit::Report;
 pub use self::handler::Handler;
 pub use self::ownership::Owner;
 pub use self::ownership::lookup::Owned;
-pub use self::planner::{Change, DEFINITIONS_MAX, Problem, bytes_max};
-
-/// The changes that definitions need, or else their problems.
-pub type Plan = Result<Vec<Change>, Vec<Problem>>;
+pub use self::planner::{Change, DEFINITIONS_MAX, Note, Plan, Problem, bytes_max};
 
 /// Returns the definitions of the objects in `scope`.
 ///
@@ -64,7 +63,8 @@ pub fn export<'a>(
 
 /// Returns the changes that make the cluster match `definitions`, which are JSON texts, or else
 /// their problems. One text may name their [`Owner`]. The objects in `prune` that have the same
-/// owner and no definition are deleted.
+/// owner and no definition are deleted, and so are all such rules, bindings and permissions of an
+/// owner.
 ///
 /// # Errors
 /// As [`export`].
@@ -72,12 +72,12 @@ pub fn plan<'a>(
     session: &'a Session,
     definitions: &'a [String],
     prune: Option<&'a Scope>,
-) -> BoxFuture<'a, Result<Plan, Error>> {
+) -> BoxFuture<'a, Result<Result<Plan, Vec<Problem>>, Error>> {
     Box::pin(async move {
         let mut catalog = copy(session).await?;
         let mut plan =
             blocking::run(move || planner::run(session, &mut catalog, definitions, prune))?;
-        if let Ok(changes) = &mut plan {
+        if let Ok(Plan { changes, .. }) = &mut plan {
             contents::describe(session, changes).await;
         }
         Ok(plan)

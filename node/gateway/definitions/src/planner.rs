@@ -14,6 +14,7 @@ use kontiki_storage::id::LogIndex;
 use crate::definition::{Definition, Scope};
 use crate::edit::{Edit, Refusal, Report, at, invalid};
 use crate::kinds::schema::comparison::check_enforceable;
+use crate::opened::Protection;
 use crate::ownership::{self, Owner};
 use crate::pruning::{self, Omitted};
 
@@ -29,6 +30,26 @@ const MESSAGE_CHARS_MAX: usize = 4_096;
 #[must_use]
 pub fn bytes_max(memory_bytes: usize) -> usize {
     (memory_bytes / 16).clamp(32 << 20, 64 << 20)
+}
+
+/// The changes that definitions need, and their consequences for other objects.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// The changes, in the order in which they must be made.
+    pub changes: Vec<Change>,
+    /// The owner's objects that have no definition, and remain.
+    pub left_behind: Vec<Note>,
+    /// The existing objects on which somebody gets further rights.
+    pub opened: Vec<Note>,
+}
+
+/// A consequence of a plan for an object that exists afterwards.
+#[derive(Debug, Clone)]
+pub struct Note {
+    /// The object's title.
+    pub object: String,
+    /// The consequence.
+    pub detail: String,
 }
 
 /// The creation, update or deletion of one object.
@@ -78,7 +99,7 @@ pub(crate) fn run(
     catalog: &mut Catalog,
     definitions: &[String],
     prune: Option<&Scope>,
-) -> Result<Result<Vec<Change>, Vec<Problem>>, Error> {
+) -> Result<Result<Plan, Vec<Problem>>, Error> {
     prune.map(Scope::check).transpose()?;
     let bytes: usize = definitions.iter().map(String::len).sum();
     // By default, clients may use a quarter of the node's memory.
@@ -89,7 +110,7 @@ pub(crate) fn run(
         let expected = format!("at most {DEFINITIONS_MAX} in {bytes_max} bytes: split it");
         return Err(Error::invalid("the request", size, &expected));
     }
-    let (changes, problems) = (Vec::new(), Vec::new());
+    let (changes, problems, protection) = (Vec::new(), Vec::new(), Protection::of(catalog));
     let mut planner = Planner { session, catalog, owner: None, changes, problems };
     let (wanted, titles) = planner.read(definitions);
     let Omitted { deleted, kept } =
@@ -102,13 +123,19 @@ pub(crate) fn run(
             planner.refuse(None, &format!("cannot delete {title}"), invalid(reason));
         }
     }
-    let Planner { catalog, mut changes, mut problems, .. } = planner;
+    let Planner { catalog, owner, mut changes, mut problems, .. } = planner;
+    if !problems.is_empty() {
+        problems.sort_by_key(|problem| problem.index);
+        return Ok(Err(problems));
+    }
     for change in changes.iter_mut().filter(|change| change.index.is_some()) {
         let missing = change.definition.missing_target(catalog);
         change.report.warnings.extend(missing.map(|target| format!("{target} does not exist")));
     }
-    problems.sort_by_key(|problem| problem.index);
-    Ok(if problems.is_empty() { Ok(changes) } else { Err(problems) })
+    pruning::explain_deletions(&mut changes, prune);
+    let left_behind = owner.map(|it| pruning::left_behind(&kept, &it, prune.is_some(), catalog));
+    let opened = protection.opened_by(&changes, catalog);
+    Ok(Ok(Plan { changes, left_behind: left_behind.unwrap_or_default(), opened }))
 }
 
 impl Planner<'_> {
@@ -156,7 +183,14 @@ impl Planner<'_> {
             return;
         }
         let before: Vec<_> = wanted.iter().map(|(_, it)| it.missing_target(self.catalog)).collect();
-        in_creation_order(unwanted).iter().rev().for_each(|entry| self.add(entry));
+        let mut unwanted = in_creation_order(unwanted);
+        // Deny rules outlast the data and the permissions that the same plan deletes, in case it is
+        // interrupted. A role must outlast its rules.
+        unwanted.sort_by_key(|(_, one)| {
+            !matches!(one, Definition::Role(_))
+                && !matches!(one, Definition::Rule(rule) if rule.is_denial())
+        });
+        unwanted.iter().rev().for_each(|entry| self.add(entry));
         for ((index, definition), missing) in wanted.iter().zip(before) {
             let lost = definition.missing_target(self.catalog).filter(|_| missing.is_none());
             let needed = match (lost, definition.edit(self.catalog)) {

@@ -6,11 +6,15 @@ use kontiki_state::catalog::Catalog;
 use kontiki_state::settings::DEFAULT_EVENT_STORE;
 
 use crate::edit::Object as _;
+use crate::kinds::binding::Binding;
+use crate::kinds::subscription::Subscription;
 use crate::ownership::{Owner, owner_of, record_name};
-use crate::{Change, Definition, Scope};
+use crate::{Change, Definition, Note, Scope};
 
 /// Maximum number of other objects that one change names.
 const NAMED_MAX: usize = 3;
+const REPLACED: &str = "reason: the file no longer has it; an owner's omitted rules, bindings and \
+                        permissions are deleted regardless of --prune, --prefix and --kind";
 
 /// The existing objects that a file omits.
 pub(crate) struct Omitted {
@@ -26,7 +30,7 @@ impl Omitted {
         owner: Option<&Owner>,
         prune: Option<&Scope>,
     ) -> Self {
-        let mut omitted = Definition::all(catalog);
+        let mut omitted = existing(catalog, owner);
         omitted.retain(|one| !titles.contains(&one.title()));
         let mut records = owner.map(|owner| owner.records(catalog)).unwrap_or_default();
         if !records.is_empty() {
@@ -35,19 +39,12 @@ impl Omitted {
             records.retain(|record| !in_use.contains(&record.object));
         }
         let is_deleted = |one: &Definition| {
-            let is_pruned = prune.is_some_and(|scope| scope.contains(one));
-            match (owner_of(one, catalog), owner) {
-                // An edit of a rule or binding is a new object, and must replace the old one.
-                (Some(name), Some(owner)) => {
-                    name == owner.name && (is_pruned || !one.likenesses().is_empty())
-                }
-                // The cluster creates the default event store by itself.
-                (None, None) => {
-                    is_pruned
-                        && !matches!(one, Definition::Topic(it) if it.name() == DEFAULT_EVENT_STORE)
-                }
-                (Some(_), None) | (None, Some(_)) => false,
-            }
+            // The cluster creates the default event store by itself.
+            let is_built_in = owner.is_none()
+                && matches!(one, Definition::Topic(it) if it.name() == DEFAULT_EVENT_STORE);
+            owner_of(one, catalog).as_ref() == owner.map(|it| &it.name)
+                && (is_pruned(one, prune) && !is_built_in
+                    || owner.is_some() && one.is_replaceable())
         };
         let (mut deleted, kept): (Vec<_>, Vec<_>) = omitted.into_iter().partition(is_deleted);
         deleted.extend(records.into_iter().map(|record| Definition::Ownership(Box::new(record))));
@@ -55,8 +52,60 @@ impl Omitted {
     }
 }
 
+/// Returns the objects of an export, and the owner's routes to missing or temporary queues.
+fn existing(catalog: &Catalog, owner: Option<&Owner>) -> Vec<Definition> {
+    let mut all = Definition::all(catalog);
+    if let Some(owner) = owner {
+        let bindings = Binding::listed(catalog, false).into_iter().map(Box::new);
+        let feeds = Subscription::listed(catalog, false).into_iter().map(Box::new);
+        let routes = bindings.map(Definition::Binding).chain(feeds.map(Definition::Feed));
+        all.extend(routes.filter(|one| owner_of(one, catalog).as_ref() == Some(&owner.name)));
+    }
+    all
+}
+
+fn is_pruned(one: &Definition, prune: Option<&Scope>) -> bool {
+    prune.is_some_and(|scope| scope.contains(one))
+}
+
+/// Gives the reason for each deletion that pruning has not asked for.
+pub(crate) fn explain_deletions(changes: &mut [Change], prune: Option<&Scope>) {
+    for Change { index, definition, report, .. } in changes {
+        if index.is_none() && definition.is_replaceable() && !is_pruned(definition, prune) {
+            report.differences.push(REPLACED.to_owned());
+        }
+    }
+}
+
+/// Names the `kept` objects of the owner and of its predecessor. `catalog` has the plan's changes.
+pub(crate) fn left_behind(
+    kept: &[Definition],
+    owner: &Owner,
+    prunes: bool,
+    catalog: &Catalog,
+) -> Vec<Note> {
+    // The deletion of one object can include others.
+    let remaining = std::cell::LazyCell::new(|| -> BTreeSet<String> {
+        existing(catalog, Some(owner)).iter().map(Definition::title).collect()
+    });
+    let note = |one: &Definition| {
+        let (name, object) = (owner_of(one, catalog)?, one.title());
+        let detail = if name == owner.name && prunes {
+            "the file no longer has it, but it is outside --prefix or --kind".to_owned()
+        } else if name == owner.name {
+            "the file no longer has it: define it again, or delete it with --prune".to_owned()
+        } else if Some(&name) == owner.previous.as_ref() {
+            format!("it stays with the previous owner {name:?}: define it here to take it over")
+        } else {
+            return None;
+        };
+        remaining.contains(&object).then_some(Note { object, detail })
+    };
+    kept.iter().filter_map(note).collect()
+}
+
 /// Adds warnings about the `kept` objects that need a deleted one, or that an edit leaves behind.
-/// Returns the title of each deleted object that another owner needs, with the reason.
+/// Returns the title of each object that must not be deleted, with the reason.
 pub(crate) fn describe_kept(
     changes: &mut [Change],
     kept: &[Definition],
@@ -73,7 +122,9 @@ pub(crate) fn describe_kept(
     }
     let mut refusals = Vec::new();
     for one in kept {
-        let other = owner_of(one, catalog).filter(|name| owner.is_none_or(|it| it.name != *name));
+        let name = owner_of(one, catalog);
+        let is_own = name.as_ref() == owner.map(|it| &it.name);
+        let other = name.filter(|_| !is_own);
         for title in one.needs() {
             let Some(all) = dependents.get_mut(&title) else { continue };
             all.push(one);
@@ -81,6 +132,10 @@ pub(crate) fn describe_kept(
                 let needing = one.title();
                 let reason = format!("{needing} of the owner {name:?} needs it: delete that first");
                 refusals.push((title, reason));
+            } else if is_own && one.host_title().as_ref() == Some(&title) {
+                let reason = format!("it contains {}, which is outside --kind", one.title());
+                refusals
+                    .push((title, reason + ": prune that kind too, or define the virtual host"));
             }
         }
         for key in one.likenesses().iter().filter(|_| other.is_none()) {

@@ -1,6 +1,7 @@
 //! Plans and applies definitions on nodes in memory. `tests/protocols/definitions.py` covers the
 //! command line, and the objects that third-party clients create.
 
+mod access;
 mod declarations;
 mod feeds;
 mod owners;
@@ -31,6 +32,15 @@ fn texts(file: &str) -> Vec<String> {
 fn owned(name: &str, file: &str) -> Vec<String> {
     let owner = Owner { name: name.to_owned(), previous: None };
     texts(file).into_iter().chain([owner.to_json()]).collect()
+}
+
+/// Returns only the changes of a plan.
+async fn plan(
+    session: &Session,
+    texts: &[String],
+    prune: Option<&Scope>,
+) -> Result<Result<Vec<Change>, Vec<Problem>>, Error> {
+    Ok(crate::plan(session, texts, prune).await?.map(|plan| plan.changes))
 }
 
 /// Returns the message of the first problem.

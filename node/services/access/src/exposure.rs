@@ -82,7 +82,8 @@ impl Exposure {
             && routes.is_empty();
         let mut subjects = BTreeSet::new();
         subjects.extend([self, later].into_iter().filter(|_| !is_same).flat_map(Self::subjects));
-        for subject in subjects.into_iter().map(Arc::new) {
+        // Everybody and the roles come first, in case the comparison stops early.
+        for subject in subjects.into_iter().rev().map(Arc::new) {
             let [old, new] = [self, later].map(|it| it.grants(&subject));
             let objects = if old == new { &[] } else { &remaining[..] };
             comparisons += objects.len() + routes.len();

@@ -1,6 +1,6 @@
 //! Prints the changes of a plan.
 
-use kontiki_client::latest::DefinitionChange;
+use kontiki_client::latest::{DefinitionChange, DefinitionNote, PlanDefinitionsResponse};
 use serde_json::{Value, json};
 
 use super::file::File;
@@ -16,7 +16,7 @@ pub(super) fn lossy(changes: &[DefinitionChange]) -> u64 {
 }
 
 pub(super) fn plan(
-    changes: &[DefinitionChange],
+    PlanDefinitionsResponse { changes, left_behind, opened, .. }: &PlanDefinitionsResponse,
     file: &File,
     json: bool,
 ) -> Result<(), CommandError> {
@@ -31,7 +31,15 @@ pub(super) fn plan(
                 "warnings": change.warnings,
             })
         };
-        return output::json(&json!({ "changes": changes.iter().map(entry).collect::<Value>() }));
+        let note = |it: &DefinitionNote| json!({ "object": it.object, "detail": it.detail });
+        let mut document = json!({ "changes": changes.iter().map(entry).collect::<Value>() });
+        // Scripts compare the output with `{"changes": []}` to see that the cluster matches.
+        for (key, notes) in [("left_behind", left_behind), ("opened", opened)] {
+            if !notes.is_empty() {
+                document[key] = notes.iter().map(note).collect();
+            }
+        }
+        return output::json(&document);
     }
     for change in changes {
         output::line(&format!("{} {}", change.action, change.object))?;
@@ -41,6 +49,11 @@ pub(super) fn plan(
             ("warning: ", &change.warnings),
         ] {
             lines.iter().try_for_each(|line| output::line(&format!("    {prefix}{line}")))?;
+        }
+    }
+    for (prefix, notes) in [("left behind:", left_behind), ("warning: opens", opened)] {
+        for DefinitionNote { object, detail, .. } in notes {
+            output::line(&format!("{prefix} {object}: {detail}"))?;
         }
     }
     Ok(())

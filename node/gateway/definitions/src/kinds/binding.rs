@@ -106,6 +106,15 @@ impl Binding {
         binding
     }
 
+    /// Returns the bindings that an export has, or else the others.
+    pub(crate) fn listed(catalog: &Catalog, is_exported: bool) -> Vec<Self> {
+        let rows = catalog.routes().bindings_after(BindingId(0)).filter(|row| {
+            let Destination::Queue(id) = row.route.destination else { return is_exported };
+            catalog.topic(id).is_some_and(|to| is_unmanaged(to) != is_exported)
+        });
+        rows.map(|row| Self::of(row, catalog)).collect()
+    }
+
     fn all_arguments(&self) -> Result<Vec<Argument>, Refusal> {
         let argument = |name: &String, value| Argument { name: name.clone(), value };
         let mut all: Vec<_> = self.present.iter().map(|name| argument(name, None)).collect();
@@ -178,11 +187,7 @@ fn unbind(edit: &mut Edit, spec: BindingSpec, route: Route) {
 
 impl Object for Binding {
     fn all(catalog: &Catalog) -> Vec<Self> {
-        let rows = catalog.routes().bindings_after(BindingId(0)).filter(|row| {
-            let Destination::Queue(id) = row.route.destination else { return true };
-            catalog.topic(id).is_some_and(|to| !is_unmanaged(to))
-        });
-        let mut all: Vec<Self> = rows.map(|row| Self::of(row, catalog)).collect();
+        let mut all = Self::listed(catalog, true);
         all.sort_by_cached_key(Self::identity);
         all
     }
@@ -212,6 +217,10 @@ impl Object for Binding {
         all.extend(self.queue.iter().map(|name| format!("queue {name}")));
         all.extend(self.topic.iter().map(|name| format!("topic {name}")));
         all
+    }
+
+    fn is_replaceable(&self) -> bool {
+        true
     }
 
     fn likenesses(&self) -> Vec<String> {

@@ -25,6 +25,8 @@ const COMPONENTS: [(&str, Component); 6] = [
 const POLICY: &str = "policy";
 /// The field of a stream's declaration with the settings that its first policy must not change.
 const OVERRIDDEN: &str = "overridden";
+/// The field of a stream's declaration with the end of the records that its policy spares.
+const SPARED_TO: &str = "spared_to";
 
 /// The definition of a parameter.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -48,6 +50,12 @@ impl Parameter {
             return Err(invalid("name is required, except for the kind vhost, which has none"));
         }
         Ok(ParameterKey::new(*component, &self.vhost, &self.name))
+    }
+
+    /// Returns the virtual host, if this is a policy.
+    pub(crate) fn policy_host(&self) -> Option<&str> {
+        let kind = self.key().ok()?.component;
+        matches!(kind, Component::Policy | Component::OperatorPolicy).then_some(&self.vhost)
     }
 
     /// Validates the value, and returns it with its defaults.
@@ -102,7 +110,7 @@ fn exported(key: &ParameterKey, catalog: &Catalog) -> String {
             document[OVERRIDDEN] = overridden.into();
         }
     }
-    take(key, &mut document, &[POLICY]);
+    take(key, &mut document, &[POLICY, SPARED_TO]);
     document.sort_all_objects();
     document.to_string()
 }
@@ -183,6 +191,15 @@ impl Object for Parameter {
         self.key().map_or(0, |key| key.component as u32)
     }
 
+    fn is_replaceable(&self) -> bool {
+        self.key().is_ok_and(|key| key.component == Component::Permission)
+    }
+
+    fn likenesses(&self) -> Vec<String> {
+        let all = [format!("permission in {}", self.vhost), format!("permission of {}", self.name)];
+        if self.is_replaceable() { all.into() } else { Vec::new() }
+    }
+
     fn edit(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
         let key = self.key()?;
         if key.component != Component::Host && !catalog.parameters().has_host(&key.host) {
@@ -194,8 +211,10 @@ impl Object for Parameter {
             check_overrides(&key, &new, catalog)?;
         }
         // The gateway maintains these fields. A file can list overrides until a policy applies.
-        let fields: &[&str] =
-            if old.as_ref().is_some_and(has_policy) { &[POLICY, OVERRIDDEN] } else { &[POLICY] };
+        let fields: &[&str] = match old.as_ref().is_some_and(has_policy) {
+            true => &[POLICY, SPARED_TO, OVERRIDDEN],
+            false => &[POLICY, SPARED_TO],
+        };
         let state = old.as_mut().map(|old| take(&key, old, fields)).unwrap_or_default();
         take(&key, &mut new, fields);
         let shown = |value: &Value| json!({ "value": value });

@@ -75,6 +75,10 @@ impl Rule {
         Self { who, allow, deny, kind, name, literal, acl: row.acl.is_some() }
     }
 
+    pub(crate) fn is_denial(&self) -> bool {
+        !self.deny.is_empty()
+    }
+
     /// Returns the stored form, without a number.
     fn parse(&self) -> Result<RuleRow, Refusal> {
         let allow = self.deny.is_empty();
@@ -136,6 +140,10 @@ impl Object for Rule {
         format!("{decision} {who} {} {kind} {name:?}{literal}{acl}", rights.join(","))
     }
 
+    fn is_replaceable(&self) -> bool {
+        true
+    }
+
     fn likenesses(&self) -> Vec<String> {
         let Self { who, kind, name, .. } =
             self.parse().map_or_else(|_| self.clone(), |row| Self::of(&row));
@@ -151,6 +159,7 @@ impl Object for Rule {
     fn edit(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
         let (mut edit, row) = (Edit::default(), self.parse()?);
         edit.report.is_new = true;
+        edit.report.warnings.extend(access::rule_warning(&row.rule));
         if self.acl {
             let acls = row.acls();
             if !acls.iter().all(|acl| has_acl(acl, catalog)) {
@@ -169,7 +178,7 @@ impl Object for Rule {
     fn deletion(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
         let mut edit = Edit::default();
         if let Some(number) = number_of(&self.parse()?, catalog) {
-            if !self.deny.is_empty() {
+            if self.is_denial() {
                 edit.report.data_loss.push("other rules may then allow what it denies".to_owned());
             }
             edit.step(Command::DeleteRule { number }, async move |it| it.delete_rule(number).await);

@@ -80,6 +80,18 @@ impl<const IS_FEED: bool> Subscription<IS_FEED> {
         }
     }
 
+    /// Returns those that an export has, or else the others.
+    pub(crate) fn listed(catalog: &Catalog, is_exported: bool) -> Vec<Self> {
+        // A feed cannot be created without its queue.
+        let has_queue = |feed: &Feed| {
+            let found = catalog.topic_named(&feed.queue);
+            found.is_some_and(|row| row.queue.is_some() && !is_unmanaged(row))
+        };
+        let rows = catalog.subscriptions_after("").filter(|row| row.feed.is_some() == IS_FEED);
+        let rows = rows.filter(|row| row.feed.as_deref().is_none_or(has_queue) == is_exported);
+        rows.map(|row| Self::of(row, catalog)).collect()
+    }
+
     /// Returns this definition with the filters of `other`.
     fn with_filters_of(&self, other: &Self) -> Self {
         let Self { filter, filter_language, system_events, streams, event_types, .. } =
@@ -206,14 +218,7 @@ fn delete(edit: &mut Edit, name: String, loss: &str) {
 
 impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
     fn all(catalog: &Catalog) -> Vec<Self> {
-        // A feed cannot be created without its queue.
-        let has_queue = |feed: &Feed| {
-            let found = catalog.topic_named(&feed.queue);
-            found.is_some_and(|row| row.queue.is_some() && !is_unmanaged(row))
-        };
-        let rows = catalog.subscriptions_after("").filter(|row| row.feed.is_some() == IS_FEED);
-        let rows = rows.filter(|row| row.feed.as_deref().is_none_or(has_queue));
-        rows.map(|row| Self::of(row, catalog)).collect()
+        Self::listed(catalog, true)
     }
 
     fn name(&self) -> String {
@@ -275,6 +280,11 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
     fn needs(&self) -> Vec<String> {
         let topics = self.pattern.iter().chain(&self.store).map(|name| format!("topic {name}"));
         topics.chain(self.queue.iter().map(|name| format!("queue {name}"))).collect()
+    }
+
+    fn likenesses(&self) -> Vec<String> {
+        let route = self.pattern.as_ref().zip(self.queue.as_ref());
+        route.iter().map(|(from, to)| format!("feed from {from:?} to {to}")).collect()
     }
 
     fn missing_target(&self, catalog: &Catalog) -> Option<String> {

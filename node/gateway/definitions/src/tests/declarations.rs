@@ -1,7 +1,10 @@
 //! Queues that both a file and an AMQP client declare.
 
+use std::time::Duration;
+
 use kontiki_amqp::topology::{AmqpError, DeclareQueue, VirtualHost};
-use kontiki_broker::queues::{Create, Overflow, QueueSettings};
+use kontiki_broker::FeatureLevel;
+use kontiki_broker::queues::{self, Create, NewMessage, Overflow, QueueSettings};
 
 use super::policies::set_policy;
 use super::*;
@@ -121,7 +124,8 @@ async fn a_declared_queue_follows_policies_on_top_of_its_own_settings() {
     );
     converge(&session, &own, None).await;
     set_policy(&node, json!({ "ha-mode": "all" })).await;
-    assert_eq!(QueueSettings { labels: native.labels.clone(), ..settings(&node) }, native);
+    let (labels, is_adopted) = (native.labels.clone(), false);
+    assert_eq!(QueueSettings { labels, is_adopted, ..settings(&node) }, native);
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,4 +142,58 @@ async fn a_change_of_an_adopted_queue_outlasts_its_policy() {
         (settings(&node).time_to_live_ms, settings(&node).has_dead_letter()),
         (70_000, false)
     );
+}
+
+/// Returns a node at `level` whose queue has five messages, and was then declared under `policy`.
+async fn filled_and_declared(level: FeatureLevel, policy: Value) -> TestNode {
+    let mut config = testing::start(&Disk::new(), 1_000_000);
+    config.spec.features.newest = level;
+    let node = TestNode::start(config).await;
+    converge(&node.session(), &file(""), None).await;
+    set_policy(&node, policy).await;
+    send_five(&node).await;
+    declare(&node, json!({})).await.unwrap();
+    node
+}
+
+async fn send_five(node: &TestNode) {
+    let messages = vec![NewMessage { body: "job".into(), ..NewMessage::default() }; 5];
+    let send = queues::Send { queue: "q".to_owned(), messages, timeout: Duration::from_secs(30) };
+    node.session().send(send).await.unwrap();
+}
+
+async fn available_later(node: &TestNode) -> Option<u64> {
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    node.session().describe_queue("q").await.ok().map(|it| it.available)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_declaration_keeps_the_stored_messages_and_limits_later_ones() {
+    for (policy, with_later, after_purge) in [
+        (json!({ "max-length": 2 }), 7, Some(2)),
+        (json!({ "max-length-bytes": 4 }), 6, Some(1)),
+        (json!({ "message-ttl": 1_000 }), 5, Some(0)),
+        (json!({ "expires": 5_000 }), 10, None),
+    ] {
+        let node = filled_and_declared(FeatureLevel::NEWEST, policy.clone()).await;
+        assert_eq!(available_later(&node).await, Some(5), "{policy}");
+        send_five(&node).await;
+        assert_eq!(available_later(&node).await, Some(with_later), "{policy}");
+        assert!(converge(&node.session(), &file(""), None).await.is_empty());
+        node.session().purge_queue("q").await.unwrap();
+        if after_purge.is_some() {
+            send_five(&node).await;
+        }
+        assert_eq!(available_later(&node).await, after_purge, "{policy}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_an_earlier_level_a_limit_waits_for_a_declaration_of_the_empty_queue() {
+    let level = FeatureLevel(FeatureLevel::SPARED_MESSAGES.0 - 1);
+    let node = filled_and_declared(level, json!({ "max-length": 2 })).await;
+    assert_eq!(available_later(&node).await, Some(5));
+    node.session().purge_queue("q").await.unwrap();
+    declare(&node, json!({})).await.unwrap();
+    assert_eq!((settings(&node).length_max, settings(&node).is_adopted), (2, false));
 }

@@ -48,7 +48,7 @@ const OTHER: &str = "queue = [{ name = 'work.audit' }]
     rule = [{ who = 'eve', deny = ['read'], kind = 'topic', name = 'orders' }]";
 
 /// Returns a number below `count`, from a linear congruential generator.
-fn draw(state: &mut u64, count: usize) -> usize {
+pub(super) fn draw(state: &mut u64, count: usize) -> usize {
     *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
     usize::try_from(*state >> 33).unwrap() % count
 }
