@@ -99,6 +99,10 @@ impl Gap {
                 && self.fetched.is_none_or(|fetched| fetched >= expired.end);
             self.records_to = self.records_to.max(if is_reset { expired.end } else { 0 });
         }
+        // Records that a client had when they expired stay no loss if it stops without a commit.
+        if let Reading::Running(Some(fetched)) = seen.reading {
+            self.records_to = self.records_to.max(fetched.min(expired.end));
+        }
         let Some(from) = from else { return 0 };
         let records = expired.end.saturating_sub(from.max(self.records_to));
         let is_new = expired.tombstones.end > self.tombstones_to.max(expired.end);

@@ -65,10 +65,11 @@ fn a_running_group_misses_only_what_it_has_not_fetched() {
 }
 
 #[test]
-fn a_group_that_stops_misses_what_it_has_only_prefetched() {
+fn a_group_misses_what_it_has_prefetched_only_if_that_expires_after_it_has_stopped() {
     let mut it = Observer::new();
-    assert_eq!(it.settled(Running(Some(30)), Some((5, BEFORE)), 30), (0, 0));
-    assert_eq!(it.sample(Stopped, Some((6, AFTER)), 30), 24);
+    assert_eq!(it.settled(Running(Some(50)), Some((5, BEFORE)), 30), (0, 0));
+    assert_eq!(it.settled(Stopped, Some((5, BEFORE)), 30), (0, 0));
+    assert_eq!(it.sample(Stopped, Some((5, BEFORE)), 50), 20);
 }
 
 #[test]
