@@ -141,4 +141,6 @@ def kafka(folder: Path) -> Iterator[tuple[int, int]]:
 def kontiki(folder: Path, nodes=3, arguments=()) -> Iterator[Server]:
     """Starts nodes of the program $KONTIKI_BIN, and yields the first."""
     with DevCluster(folder, *arguments, nodes=nodes) as cluster:
+        # Generated requests drop messages at random, and the other broker judges that.
+        cluster.checks_losses = False
         yield Server(*map(cluster.port, Server._fields))

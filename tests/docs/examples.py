@@ -14,11 +14,14 @@ from pathlib import Path
 
 import pages
 from cluster import Cluster, clean_environment
+from harness import Failure
+from losses import expect_loss
 from pages import ROOT, Block
 
 BLOCK_SECONDS = 180
 # A run of the whole manual must not pass because it recognized too few blocks.
 PAGES_MIN = 20
+LOSS = re.compile(r"<!-- loss: (\S+) (\S+) (\d+) -->")
 
 # Each interpreter runs the files named on its standard input, and deletes those that succeed.
 SHELL = r"""
@@ -164,6 +167,14 @@ def run_page(page: Path, workspace: Workspace, verbose: bool) -> bool:
     return pages.report(f"{name} ({time.monotonic() - started:.1f} s)", [])
 
 
+def check_losses(cluster: Cluster) -> bool:
+    try:
+        cluster.check_losses()
+    except Failure as failure:
+        return pages.report("losses", [f"{failure}; in a page, <!-- loss: KIND NAME COUNT -->"])
+    return pages.report("no undeclared loss", [])
+
+
 def has_examples(page: Path) -> bool:
     return any(block.language in INTERPRETERS or block.source for block in pages.blocks(page))
 
@@ -191,8 +202,16 @@ def main() -> int:
         try:
             for page in selected:
                 cluster.ensure_running()
+                text = page.read_text()
+                # A node that is killed forgets some findings.
+                if re.search(r"NODE_\d_PID", text):
+                    results.append(check_losses(cluster))
+                for kind, name, count in LOSS.findall(text):
+                    expect_loss(kind, name, int(count))
                 workspace = Workspace(cluster, Path(tempfile.mkdtemp(dir=folder)))
                 results.append(run_page(page, workspace, arguments.verbose))
+            cluster.ensure_running()
+            results.append(check_losses(cluster))
         finally:
             cluster.close()
     return pages.summarize(results)

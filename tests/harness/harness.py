@@ -17,6 +17,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
+import losses
+
 HOST = "127.0.0.1"
 KONTIKI = os.path.abspath(shutil.which(os.environ["KONTIKI_BIN"]) or os.environ["KONTIKI_BIN"])
 # The caller's variables may name another cluster, account or collector.
@@ -178,7 +180,12 @@ class Program:
 
 
 class Cluster:
-    """Nodes that are numbered from 1, and run during a `with` block. Their data outlasts it."""
+    """Nodes that are numbered from 1, and run during a `with` block. Their data outlasts it.
+
+    Unless the test has stopped a node, the block fails if it ends with an undeclared loss.
+    """
+
+    checks_losses = True
 
     def __init__(self, folder: Path, flags: Iterable[str]) -> None:
         folder.mkdir(exist_ok=True)
@@ -189,6 +196,7 @@ class Cluster:
         # The variables with which commands authenticate.
         self.login: dict[str, str] = {}
         self.listeners: dict[int, dict[str, str]] = {}
+        self.has_fault = False
 
     def __enter__(self: C) -> C:
         try:
@@ -198,8 +206,20 @@ class Cluster:
             raise
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, *error: object) -> None:
+        try:
+            if self.checks_losses and not any(error) and self.is_intact():
+                self.check_losses()
+        finally:
+            self.close()
+
+    def check_losses(self) -> None:
+        if problem := losses.unexpected(self.run(*losses.DIAGNOSE)):
+            raise Failure(problem)
+
+    def is_intact(self) -> bool:
+        """Whether all nodes run, and the test has not ended one."""
+        raise NotImplementedError
 
     def start(self) -> None:
         raise NotImplementedError
@@ -299,16 +319,22 @@ class DevCluster(Cluster):
         if self.program:
             self.program.stop()
 
+    def is_intact(self) -> bool:
+        is_running = self.program is not None and self.program.process.poll() is None
+        return is_running and not self.has_fault
+
     def pids(self) -> dict[int, int]:
         rows = re.findall(r"^(\d+) +(\d+) ", self.log.read_text(), re.MULTILINE)
         return {int(node): int(pid) for node, pid in rows}
 
     def kill(self, node: int) -> None:
         """Sends SIGKILL to a node. It stays down."""
+        self.has_fault = True
         os.kill(self.pids()[node], signal.SIGKILL)
 
     def stop(self, node: int) -> None:
         """Stops a node cleanly, and waits until it has exited. It stays down."""
+        self.has_fault = True
         os.kill(self.pids()[node], signal.SIGTERM)
         assert self.program
         self.program.expect(f"node {node} exited")
@@ -359,11 +385,16 @@ class ServerCluster(Cluster):
         for node in list(self.running):
             self.kill(node)
 
+    def is_intact(self) -> bool:
+        return bool(self.running) and not self.has_fault
+
     def kill(self, node: int) -> None:
+        self.has_fault = True
         self.running.pop(node).kill()
 
     def pause(self, node: int) -> None:
         """Makes a node hang, with its connections open."""
+        self.has_fault = True
         process = self.running[node].process
         process.send_signal(signal.SIGSTOP)
         os.waitpid(process.pid, os.WUNTRACED)

@@ -25,5 +25,7 @@ with (
     tempfile.TemporaryDirectory(prefix="kontiki-cluster.") as folder,
     DevCluster(Path(folder), *flags, **vars(options)) as cluster,
 ):
+    # The tests are other processes, which kill nodes or run losses.py themselves.
+    cluster.checks_losses = False
     print(cluster.base_port, ",".join(map(str, cluster.pids().values())), folder, flush=True)
     wait_until(lambda: os.getppid() != parent, timeout_s=math.inf, pause_s=0.5)

@@ -22,6 +22,9 @@ def until(what, condition):
 
 
 class Cluster(_programs.Cluster):
+    # These tests break endpoints, and fence or restore clusters.
+    checks_losses = False
+
     def json(self, words):
         return json.loads(self.command("--output=json", *words.split()))
 

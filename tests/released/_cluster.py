@@ -18,6 +18,9 @@ TIMEOUT_S = 90
 class Cluster(DevCluster):
     """Runs the program at $KONTIKI_BIN on the data in `folder`/data, if any."""
 
+    # The stored messages age, so their losses depend on the date.
+    checks_losses = False
+
     def __init__(self, folder: Path, fixtures: Path, is_restored: bool) -> None:
         # By default, the stored groups would expire a week after their last commit.
         retention = "--set=broker.groups.retention_ms=36500d"

@@ -24,6 +24,9 @@ class Skipped(Exception):
 
 
 class Cluster(ServerCluster):
+    # These tests account for every message, or compare all findings, themselves.
+    checks_losses = False
+
     def __init__(self, directory: Path, *settings: str) -> None:
         super().__init__(directory, *settings, nodes=0, off=["management", "registry", "kurrentdb"])
         self.turns = {it: itertools.count() for it in LISTENERS}
