@@ -2,6 +2,7 @@
 //! (`console`).
 
 mod access;
+mod backups;
 mod connections;
 mod console;
 mod decoding;
@@ -14,6 +15,7 @@ mod issuers;
 mod login;
 mod messages;
 mod node;
+mod owners;
 mod probes;
 mod queue;
 mod released;

@@ -3,6 +3,7 @@
 
 mod access;
 mod attention;
+mod backups;
 mod connections;
 mod deadline;
 mod events;
@@ -28,6 +29,7 @@ use kontiki_broker::activity::{Throughput, VisibleActivity};
 use kontiki_broker::cluster::{ClusterDescription, Severity};
 use serde::Serialize;
 
+use self::backups::Role;
 use self::health::Health;
 use crate::list::{ListPage, ListQuery};
 use crate::request::{Route, ViewRequest, json};
@@ -36,6 +38,7 @@ use crate::request::{Route, ViewRequest, json};
 pub(crate) fn routes() -> impl Iterator<Item = &'static Route> {
     const AREAS: &[&[Route]] = &[
         access::ROUTES,
+        backups::ROUTES,
         connections::ROUTES,
         events::ROUTES,
         exchanges::ROUTES,
@@ -63,6 +66,8 @@ struct ViewResponse<T> {
     node: u32,
     /// The cluster's health; null if the user may not describe the cluster.
     health: Option<Health>,
+    /// Null for an ordinary cluster, and if the user may not describe the cluster.
+    role: Option<Role>,
     #[serde(flatten)]
     view: T,
 }
@@ -73,8 +78,9 @@ impl ViewRequest<'_> {
         cluster: Option<&ClusterDescription>,
         view: T,
     ) -> Result<String, Error> {
-        let health = cluster.map(|cluster| Health::of(cluster, self.ready));
-        json(&ViewResponse { node: self.node, health, view })
+        let role = cluster.and_then(|cluster| Role::of(cluster, self.session));
+        let health = cluster.map(|cluster| Health::of(cluster, role.as_ref(), self.ready));
+        json(&ViewResponse { node: self.node, health, role, view })
     }
 
     /// Renders one page of a list. `select` builds the page from the cluster's activity statistics.

@@ -74,7 +74,7 @@ async fn users_are_listed_with_kinds_of_credentials_but_no_secrets() {
     let expected = json!({
         "name": "ann", "is_stored": true, "is_file_administrator": false, "roles": ["reader"],
         "is_disabled": false, "has_password": true, "access_keys": 1, "connections": 0,
-        "limits": { "connections": 5, "requests_per_s": 0, "bytes_per_s": 0 },
+        "limits": { "connections": 5, "requests_per_s": 0, "bytes_per_s": 0 }, "origin": "local",
     });
     assert_eq!(view["rows"][0], expected);
     assert_eq!(node.names("/api/access/users?role=administrator", ROOT).await, ["root"]);
@@ -127,4 +127,23 @@ async fn invalid_changes_are_rejected() {
         assert_eq!(status, 400, "{input}: {body}");
     }
     assert!(node.names("/api/access/rules", ROOT).await.is_empty());
+}
+
+#[tokio::test]
+async fn users_have_an_origin_and_a_rule_for_a_user_named_everybody_has_a_warning() {
+    let (node, _dir) = node_with_auth().await;
+    node.create_user("ann", "correct horse", &[]).await;
+    node.create_user("bob", "", &[]).await;
+    for (name, origin) in [("ann", json!("local")), ("bob", json!("external")), ("x", json!(null))]
+    {
+        let user = node.view(&format!("/api/access/user?name={name}"), ROOT).await;
+        assert_eq!(user["origin"], origin);
+    }
+    for (user, has_warning) in [("Everybody", true), ("ann", false)] {
+        let input = json!({
+            "allow": false, "subject": { "user": user }, "rights": ["read"], "kind": "queue",
+            "pattern": "*",
+        });
+        assert_eq!(change(&node, "rule/add", input).await["warning"].is_string(), has_warning);
+    }
 }

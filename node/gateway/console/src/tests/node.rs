@@ -16,6 +16,8 @@ use serde_json::Value;
 use super::*;
 use crate::{Login, Mode, Options};
 
+pub(super) const NOW_MS: i64 = 1_700_000_000_000;
+
 pub(super) struct TestNode {
     pub(super) address: SocketAddr,
     base: testing::TestNode,
@@ -40,9 +42,12 @@ pub(super) async fn node_in_mode(access: AccessOptions, mode: Mode) -> TestNode 
 }
 
 pub(super) async fn node_with(access: AccessOptions, options: Options) -> TestNode {
-    let login = Login::new(&options, &access).expect("the files are valid").map(Arc::new);
-    let clock = Arc::new(|| 1_700_000_000_000);
-    let start = BrokerConfig { access, clock, ..testing::start(&Disk::new(), 0) };
+    let clock = Arc::new(|| NOW_MS);
+    node_from(BrokerConfig { access, clock, ..testing::start(&Disk::new(), 0) }, options).await
+}
+
+pub(super) async fn node_from(start: BrokerConfig, options: Options) -> TestNode {
+    let login = Login::new(&options, &start.access).expect("the files are valid").map(Arc::new);
     let base = testing::TestNode::start(start).await;
     let (probe_broker, console_broker) = (base.broker.clone(), base.broker.clone());
     let endpoint = HttpEndpoint {

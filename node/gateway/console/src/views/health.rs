@@ -1,13 +1,14 @@
 //! The cluster health summary shown on every page. It covers nodes and shards, and its text says
 //! so: backlogs and dead letters are on the overview.
 
-use kontiki_broker::cluster::ClusterDescription;
+use kontiki_broker::cluster::{ClusterDescription, Severity};
 use serde::Serialize;
 
+use super::backups::Role;
 use super::level;
 use crate::endpoint::ReadinessCheck;
 
-/// Severity and a short text, such as `Cluster healthy` or `2 cluster problems`.
+/// Severity and a short text, such as `Cluster healthy`, `Standby` or `2 cluster problems`.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Health {
     level: &'static str,
@@ -15,18 +16,33 @@ pub(super) struct Health {
 }
 
 impl Health {
-    pub(super) fn of(cluster: &ClusterDescription, ready: &ReadinessCheck) -> Self {
+    pub(super) fn of(
+        cluster: &ClusterDescription,
+        role: Option<&Role>,
+        ready: &ReadinessCheck,
+    ) -> Self {
+        let role = role.map(|role| match role {
+            Role::Standby { is_behind: false, .. } => (Severity::Notice, "Standby"),
+            Role::Standby { is_behind: true, .. } => (Severity::Warning, "Standby is behind"),
+            Role::Restoring { .. } => (Severity::Critical, "Restore unfinished"),
+            Role::Fenced { .. } => (Severity::Warning, "Fenced primary"),
+        });
+        let problems = || cluster.problems.iter().filter(|problem| !Role::describes(problem));
         // The most severe problem determines the level.
-        let worst = cluster.problems.iter().map(|problem| problem.kind.severity()).max();
-        match (worst, cluster.problems.len()) {
-            (Some(worst), 1) => Self { level: level(worst), text: "1 cluster problem".to_owned() },
-            (Some(worst), count) => {
-                Self { level: level(worst), text: format!("{count} cluster problems") }
+        let worst = problems().map(|problem| problem.kind.severity()).max();
+        let problems = match (worst, problems().count()) {
+            (Some(worst), 1) => Some((worst, "1 cluster problem".to_owned())),
+            (Some(worst), count) => Some((worst, format!("{count} cluster problems"))),
+            (None, _) => ready().is_err().then(|| (Severity::Critical, "Not ready".to_owned())),
+        };
+        let (level, text) = match (role, problems) {
+            (Some((own, role)), Some((worst, text))) => {
+                (level(own.max(worst)), format!("{role}: {text}"))
             }
-            (None, _) if ready().is_err() => {
-                Self { level: "critical", text: "Not ready".to_owned() }
-            }
-            (None, _) => Self { level: "good", text: "Cluster healthy".to_owned() },
-        }
+            (Some((own, role)), None) => (level(own), role.to_owned()),
+            (None, Some((worst, text))) => (level(worst), text),
+            (None, None) => ("good", "Cluster healthy".to_owned()),
+        };
+        Self { level, text }
     }
 }

@@ -1,4 +1,4 @@
-//! The overview page: problems with advice, nodes, throughput, and the largest backlogs.
+//! The overview page: problems with advice, nodes, backups, throughput, and the largest backlogs.
 
 use std::cmp::Reverse;
 
@@ -8,6 +8,7 @@ use kontiki_broker::cluster::{ClusterDescription, NodeDescription, Problem};
 use serde::Serialize;
 
 use super::attention::{self, Card};
+use super::backups::{Backups, Grace, Role};
 use super::{Badge, Rates, groups, level, queues, seconds, subscriptions, sum};
 use crate::request::{Route, ViewRequest, route};
 
@@ -23,6 +24,11 @@ const CLOCK_OFFSET_MS_MIN: u64 = 1_000;
 struct Overview {
     /// The cluster summary; null if the user may not describe the cluster.
     cluster: Option<Cluster>,
+    /// Null if the user may not describe the cluster.
+    backups: Option<Backups>,
+    grace: Option<Grace>,
+    /// False on a standby and during a restore, whose topics and queues are not counted.
+    has_data: bool,
     topics: Topics,
     queues: Queues,
     subscriptions: usize,
@@ -41,6 +47,7 @@ struct Overview {
 
 #[derive(Serialize)]
 struct Cluster {
+    id: String,
     problems: Vec<ProblemRow>,
     nodes: Vec<Node>,
     shards: usize,
@@ -54,6 +61,8 @@ struct ProblemRow {
     text: String,
     advice: String,
     for_s: u64,
+    /// Whether the field `role` presents this problem.
+    is_role: bool,
 }
 
 #[derive(Serialize)]
@@ -89,6 +98,7 @@ struct Queues {
     leased: Option<u64>,
     scheduled: Option<u64>,
     moving: Option<u64>,
+    held: Option<u64>,
     /// All messages in dead-letter queues, and those that are stuck on their way to one.
     dead_letters: Option<u64>,
 }
@@ -108,6 +118,9 @@ async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     lagging.sort_by_key(|one| Reverse(one.lag));
     let overview = Overview {
         cluster: description.as_deref().map(|description| cluster(description, request)),
+        backups: request.session.backup_status().map(Backups::of),
+        grace: Grace::of_cluster(request.session),
+        has_data: request.session.require_restored().is_ok(),
         topics: Topics {
             count: activity.topics().count(),
             flow: sum(activity.topics().map(|topic| topic.flow)),
@@ -115,7 +128,11 @@ async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         queues: queue_totals(&activity),
         subscriptions: activity.subscriptions().count(),
         longest: longest.iter().take(TOP_COUNT).map(|it| queues::row(it, &activity)).collect(),
-        behind: behind.iter().take(TOP_COUNT).map(|one| subscriptions::row(one, now_ms)).collect(),
+        behind: behind
+            .iter()
+            .take(TOP_COUNT)
+            .map(|one| subscriptions::row(one, now_ms, request.session))
+            .collect(),
         groups: activity.groups().count(),
         lagging_groups: lagging.into_iter().take(TOP_COUNT).map(groups::row).collect(),
         attention,
@@ -139,6 +156,7 @@ fn queue_totals(activity: &VisibleActivity) -> Queues {
             (&mut all.leased, content.leased),
             (&mut all.scheduled, content.scheduled),
             (&mut all.moving, content.moving),
+            (&mut all.held, content.held),
             (&mut all.dead_letters, queue.dead_letters().unwrap_or(0)),
         ] {
             *sum = Some(sum.unwrap_or(0) + more);
@@ -153,12 +171,13 @@ fn cluster(description: &ClusterDescription, request: &ViewRequest<'_>) -> Clust
         .iter()
         .map(|problem| problem_row(problem, description.time_ms))
         .collect();
-    if let (true, Err(advice)) = (problems.is_empty(), (request.ready)()) {
+    if let (true, Err(advice)) = (problems.iter().all(|it| it.is_role), (request.ready)()) {
         let text = format!("node {} is not ready", request.node);
-        problems.push(ProblemRow { level: "critical", text, advice, for_s: 0 });
+        problems.push(ProblemRow { level: "critical", text, advice, for_s: 0, is_role: false });
     }
     let members = description.nodes.iter().filter(|node| !node.is_removed());
     Cluster {
+        id: description.cluster_id.clone(),
         problems,
         nodes: members.map(|member| node(member, description.time_ms)).collect(),
         shards: description.shards.len(),
@@ -172,6 +191,7 @@ fn problem_row(problem: &Problem, now_ms: i64) -> ProblemRow {
         text: problem.text.clone(),
         advice: problem.advice.clone(),
         for_s: seconds(problem.since_ms, now_ms),
+        is_role: Role::describes(problem),
     }
 }
 

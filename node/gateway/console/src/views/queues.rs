@@ -20,17 +20,20 @@ pub(super) struct Row {
     scheduled: Option<u64>,
     /// Messages in transfer to another queue, including parked ones.
     moving: Option<u64>,
+    /// Expired messages that a grace period keeps. No other count includes them.
+    held: Option<u64>,
     oldest_s: Option<u64>,
     consumers: Option<u32>,
     bytes: Option<u64>,
     flow: Option<Rates>,
 }
 
-const COLUMNS: [Column<QueueActivity>; 11] = [
+const COLUMNS: [Column<QueueActivity>; 12] = [
     ("available", |queue| sort_key(queue.stats.map(|it| it.available as f64))),
     ("leased", |queue| sort_key(queue.stats.map(|it| it.leased as f64))),
     ("scheduled", |queue| sort_key(queue.stats.map(|it| it.scheduled as f64))),
     ("moving", |queue| sort_key(queue.stats.map(|it| it.moving as f64))),
+    ("held", |queue| sort_key(queue.stats.map(|it| it.held as f64))),
     // Negated, so that an earlier timestamp sorts as a greater age.
     ("oldest", |queue| sort_key(queue.stats.and_then(|it| it.oldest_ms).map(|at| -(at as f64)))),
     ("consumers", |queue| sort_key(queue.stats.map(|it| it.consumers))),
@@ -61,6 +64,7 @@ pub(super) fn row(queue: &QueueActivity, activity: &VisibleActivity) -> Row {
         leased: content.map(|content| content.leased),
         scheduled: content.map(|content| content.scheduled),
         moving: content.map(|content| content.moving),
+        held: content.map(|content| content.held),
         oldest_s: oldest_ms.map(|oldest| seconds(oldest, activity.time_ms())),
         consumers: content.map(|content| content.consumers),
         bytes: content.map(|content| content.bytes),

@@ -2,6 +2,7 @@
 
 use kontiki_broker::schemas::{Converter, Format, Reference, Selector, SubjectSummary, Version};
 use kontiki_broker::{Error, Operation};
+use kontiki_definitions::Owned;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -66,11 +67,13 @@ async fn subject(request: &ViewRequest<'_>) -> Result<String, Error> {
             "is_deleted": one.is_deleted,
             "created_ms": one.created_ms,
             "references": may_read.then_some(one.definition.references.len()),
+            "owner": Owned::Schema(&name, one.version).owner(session),
         })
     };
     let converter = |one: &Converter| {
         let patch = Content::of(one.patch.as_bytes(), PATCH_BYTES);
-        json!({ "from": one.from, "to": one.to, "patch": patch })
+        let owner = Owned::Converter(&name, &one.from, &one.to).owner(session);
+        json!({ "from": one.from, "to": one.to, "patch": patch, "owner": owner })
     };
     let newest: Vec<_> = versions.iter().rev().take(VERSIONS_MAX).map(version).collect();
     let converters: Vec<_> = converters.iter().map(converter).collect();
@@ -79,6 +82,7 @@ async fn subject(request: &ViewRequest<'_>) -> Result<String, Error> {
         "total": versions.len(),
         "compatibility": configs.compatibility.name(),
         "mode": configs.mode.name(),
+        "settings_owner": Owned::Subject(&name).owner(session),
         "converters": converters,
         "can": { "read": may_read },
     }))

@@ -16,6 +16,8 @@ struct SessionView<'a> {
     can_log_out: bool,
     read_refusal: Option<&'a str>,
     write_refusal: Option<&'a str>,
+    /// The reason why the cluster has no data to show: it is a standby, or is being restored.
+    refusal: Option<String>,
 }
 
 fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
@@ -26,6 +28,7 @@ fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         can_log_out: request.can_log_out,
         read_refusal: request.read_refusal.as_deref(),
         write_refusal: request.write_refusal.as_deref(),
+        refusal: request.session.require_restored().err().map(|error| error.detail),
     };
     request.render(request.session.overview()?.as_deref(), view)
 }

@@ -1,7 +1,8 @@
 //! The subscriptions page: durable subscriptions and their lag.
 
-use kontiki_broker::Error;
 use kontiki_broker::activity::SubscriptionActivity;
+use kontiki_broker::{Error, Session};
+use kontiki_definitions::Owned;
 use serde::Serialize;
 
 use super::{Badge, attention, seconds, sort_key};
@@ -20,6 +21,7 @@ pub(super) struct Row {
     /// The node that the subscription's consumer is connected to.
     attached: Option<u32>,
     is_feed: bool,
+    owner: Option<String>,
 }
 
 const COLUMNS: [Column<SubscriptionActivity>; 3] = [
@@ -31,14 +33,15 @@ const COLUMNS: [Column<SubscriptionActivity>; 3] = [
 
 async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let list = request.list(|activity, query| {
-        let to_row = |one: &SubscriptionActivity| row(one, activity.time_ms());
+        let to_row = |one: &SubscriptionActivity| row(one, activity.time_ms(), request.session);
         query.select(activity.subscriptions(), |one| &one.subscription, &COLUMNS, to_row)
     });
     list.await
 }
 
 /// Builds a subscription's table row for the subscriptions page and the overview page.
-pub(super) fn row(one: &SubscriptionActivity, now_ms: i64) -> Row {
+pub(super) fn row(one: &SubscriptionActivity, now_ms: i64, session: &Session) -> Row {
+    let owned = if one.is_feed { Owned::Feed } else { Owned::Subscription };
     let behind = one.lag.map(|behind| behind.0);
     Row {
         name: one.subscription.clone(),
@@ -48,5 +51,6 @@ pub(super) fn row(one: &SubscriptionActivity, now_ms: i64) -> Row {
         oldest_s: one.lag.and_then(|behind| behind.1).map(|oldest| seconds(oldest, now_ms)),
         attached: one.attached,
         is_feed: one.is_feed,
+        owner: owned(&one.subscription).owner(session),
     }
 }

@@ -3,13 +3,15 @@
 import { render, type VNode } from 'preact';
 import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks';
 import { type Loading, logOut, refresh, useApi } from './api';
+import { Page } from './components/page';
 import { Badges, ErrorText, Name } from './components/text';
 import { TIME_ZONE, time } from './format';
 import { LoginPage } from './login';
 import { installRenderingRules } from './rendering';
+import { RoleNotice } from './role';
 import { currentPath, interceptLinks, useQuery } from './router';
-import { NAVIGATION, PAGES } from './routes';
-import { type Session, SessionContext } from './session';
+import { CLUSTER_PAGES, NAVIGATION, PAGES } from './routes';
+import { type Session, SessionContext, useSession } from './session';
 import './console.css';
 
 function Navigation(): VNode {
@@ -48,7 +50,16 @@ function Banner({ state: { data, error, loadedMs } }: { state: Loading<Session> 
 /** Keeps the navigation usable if a page fails to render. */
 function CurrentPage(): VNode {
   const [error] = useErrorBoundary(console.error);
-  const { Component } = PAGES[currentPath()];
+  const { Component, parent = currentPath() } = PAGES[currentPath()];
+  const { session } = useSession();
+  // Empty lists would suggest that the data is lost.
+  if (session?.refusal && !CLUSTER_PAGES.includes(parent)) {
+    return (
+      <Page title={new Map(NAVIGATION.flat()).get(parent) ?? ''}>
+        <p class="empty">This page is available once the cluster serves clients.</p>
+      </Page>
+    );
+  }
   return error ? <ErrorText error={error} /> : <Component />;
 }
 
@@ -101,6 +112,7 @@ function Console(): VNode {
         <Banner state={state} />
         <ErrorText error={logoutError} />
         <div class={error && 'stale'}>
+          {session && <RoleNotice session={session} />}
           <CurrentPage key={page} />
         </div>
       </main>

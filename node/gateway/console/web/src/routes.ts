@@ -46,6 +46,9 @@ export const PAGES: Record<string, { Component: FunctionComponent; parent?: stri
   '/shards': { Component: ShardsPage },
 };
 
+/** The pages that also work on a standby and during a restore. */
+export const CLUSTER_PAGES = ['/', '/history', '/connections', '/access', '/shards'];
+
 /** The groups of links in the navigation. */
 export const NAVIGATION: [path: string, title: string][][] = [
   [

@@ -4,6 +4,21 @@ import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
 import type { Note } from './components/text';
 
+/** The point in time of a copy of the data. */
+export interface Age {
+  time_ms: number;
+  age_s: number;
+}
+
+export interface Standby {
+  kind: 'standby';
+  primary: string;
+  /** Null until the first backup is complete. */
+  data: Age | null;
+  behind_max_s: number;
+  is_behind: boolean;
+}
+
 export interface Session {
   node: number;
   version: string;
@@ -17,6 +32,10 @@ export interface Session {
   read_refusal: string | null;
   /** The reason why changes are unavailable. */
   write_refusal: string | null;
+  /** Set if the cluster accepts no writes, and the user may describe it. */
+  role?: Standby | { kind: 'restoring' | 'fenced'; text: string; advice: string } | null;
+  /** The reason why the cluster has no data to show. */
+  refusal?: string | null;
 }
 
 /** The session is undefined until the first response. A stale session is the last known one. */

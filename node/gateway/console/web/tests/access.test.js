@@ -167,6 +167,7 @@ test('a user and a rule made in the browser take effect', async (t) => {
   };
   const page = await cluster.open(t, '/access');
   await row(page, 'billing').getByText('password, 1 access key').waitFor();
+  await row(page, 'billing').getByRole('cell', { name: 'local', exact: true }).waitFor();
   await row(page, 'root').getByText('administrator file').waitFor();
   await check(page, 'access-users');
 
@@ -184,6 +185,7 @@ test('a user and a rule made in the browser take effect', async (t) => {
   await check(page, 'access-create-user');
   await confirm(dialog, 'Create');
   await page.getByRole('heading', { name: 'User shipping' }).waitFor();
+  await page.getByText('local: a token with this name gets none').waitFor();
 
   const decision = page.getByRole('status', { name: 'Decision' });
   await page.getByRole('combobox', { name: 'Operation' }).selectOption('write');

@@ -72,6 +72,14 @@ class Cluster {
     this.directory = directory;
   }
 
+  /** Starts another cluster of one node, which shares the browser, until the test `t` ends. */
+  async another(t) {
+    const other = Object.assign(new Cluster(), { browser: this.browser });
+    t.after(() => other.stop());
+    await other.start({ nodes: 1 });
+    return other;
+  }
+
   async stop() {
     if (this.process?.kill()) await this.exit;
   }

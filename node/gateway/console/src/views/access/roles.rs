@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_broker::access::{ADMINISTRATOR, ROLES, RuleSubject, USERS_MAX};
 use kontiki_broker::{Error, Session};
+use kontiki_definitions::Owned;
 use serde::Serialize;
 
 use super::{DONE, Named};
@@ -16,6 +17,7 @@ struct Row {
     is_built_in: bool,
     users: u32,
     rules: u32,
+    owner: Option<String>,
 }
 
 const COLUMNS: [Column<Row>; 2] =
@@ -32,7 +34,8 @@ pub(super) fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
     let mut rows = BTreeMap::new();
     for name in names(session)? {
         let is_built_in = ROLES.contains(&name.as_str());
-        rows.insert(name.clone(), Row { name, is_built_in, users: 0, rules: 0 });
+        let owner = Owned::Role(&name).owner(session);
+        rows.insert(name.clone(), Row { name, is_built_in, users: 0, rules: 0, owner });
     }
     let (users, _) = session.list_users("", USERS_MAX as u32)?;
     for role in users.iter().flat_map(|user| &user.roles) {

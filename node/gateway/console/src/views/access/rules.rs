@@ -1,9 +1,11 @@
 //! Rules, and the question whether they give a user a right.
 
-use kontiki_broker::Error;
 use kontiki_broker::access::{
     Basis, Kind, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject, format_rule,
+    rule_warning,
 };
+use kontiki_broker::{Error, Session};
+use kontiki_definitions::Owned;
 use serde::{Deserialize, Serialize};
 
 use crate::list::ListQuery;
@@ -28,9 +30,10 @@ struct Row<'a> {
     /// A name, or a prefix followed by `*`.
     pattern: String,
     is_acl: bool,
+    owner: Option<String>,
 }
 
-fn row(stored: &RuleRow) -> Row<'_> {
+fn row<'a>(stored: &'a RuleRow, session: &Session) -> Row<'a> {
     let rule = &stored.rule;
     let (user, role) = match &rule.subject {
         RuleSubject::User(name) => (Some(name.as_str()), None),
@@ -51,6 +54,7 @@ fn row(stored: &RuleRow) -> Row<'_> {
             ResourceNames::Prefix(prefix) => format!("{prefix}*"),
         },
         is_acl: stored.acl.is_some(),
+        owner: Owned::Rule(stored).owner(session),
     }
 }
 
@@ -73,7 +77,12 @@ pub(super) fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
     }
     let rules: Vec<(String, &RuleRow)> =
         rules.iter().map(|stored| (format_rule(&stored.rule), &**stored)).collect();
-    json(&query.select(rules.iter(), |(text, _)| text.as_str(), &[], |(_, stored)| row(stored))?)
+    json(&query.select(
+        rules.iter(),
+        |(text, _)| text.as_str(),
+        &[],
+        |(_, stored)| row(stored, request.session),
+    )?)
 }
 
 pub(super) fn check(request: &ViewRequest<'_>) -> Result<String, Error> {
@@ -91,7 +100,7 @@ pub(super) fn check(request: &ViewRequest<'_>) -> Result<String, Error> {
     let (basis, role, rule) = match &decision.basis {
         Basis::Disabled => ("disabled", None, None),
         Basis::Role(role) => ("role", Some(*role), None),
-        Basis::Rule(stored) => ("rule", None, Some(row(stored))),
+        Basis::Rule(stored) => ("rule", None, Some(row(stored, request.session))),
         Basis::Permission => ("permission", None, None),
         Basis::NoGrant => ("no_grant", None, None),
     };
@@ -152,8 +161,11 @@ pub(super) async fn add(request: &ViewRequest<'_>) -> Result<String, Error> {
             None => ResourceNames::Exact(input.pattern.clone()),
         },
     };
+    let warning = rule_warning(&rule);
     let (number, existed) = request.session.add_rule(rule).await?;
-    json(&serde_json::json!({ "number": number.to_string(), "existed": existed }))
+    json(
+        &serde_json::json!({ "number": number.to_string(), "existed": existed, "warning": warning }),
+    )
 }
 
 pub(super) async fn delete(request: &ViewRequest<'_>) -> Result<String, Error> {

@@ -7,6 +7,7 @@ use kontiki_broker::access::{
     ADMINISTRATOR, NewUser, Quota, QuotaChange, USERS_MAX, User, UserChange,
 };
 use kontiki_broker::connections::{ConnectionList, ConnectionQuery};
+use kontiki_definitions::Owned;
 use serde::{Deserialize, Serialize};
 
 use super::{DONE, Named};
@@ -22,6 +23,8 @@ struct Row<'a> {
     roles: &'a [String],
     is_disabled: bool,
     has_password: bool,
+    /// `local`, `external` or `unknown`; null for a name that is not stored.
+    origin: Option<&'static str>,
     access_keys: usize,
     /// Null if the nodes' defaults apply.
     limits: Option<Limits>,
@@ -50,6 +53,7 @@ impl<'a> Row<'a> {
             roles: &user.roles,
             is_disabled: user.disabled,
             has_password: user.password.is_some(),
+            origin: user.origin.map(|origin| origin.name()),
             access_keys: user.keys.len(),
             limits: user.quota.map(limits),
             ..Self::default()
@@ -113,6 +117,8 @@ pub(super) async fn describe(request: &ViewRequest<'_>) -> Result<String, Error>
         user: Row<'a>,
         /// Each virtual host, with its patterns.
         permissions: Vec<(&'a str, serde_json::Value)>,
+        /// The owners of those permissions that have one, by virtual host.
+        owners: BTreeMap<&'a str, String>,
         silent: &'a [u32],
     }
     /// Maximum number of virtual hosts in a response.
@@ -127,7 +133,10 @@ pub(super) async fn describe(request: &ViewRequest<'_>) -> Result<String, Error>
     let permissions = access.permissions.iter().take(PERMISSIONS_MAX).map(|(host, patterns)| {
         (host.as_str(), serde_json::from_str(patterns).unwrap_or_default())
     });
-    json(&View { user, permissions: permissions.collect(), silent: &counts.unresponsive })
+    let permissions: Vec<_> = permissions.collect();
+    let owner = |host| Some((host, Owned::Permission(&name, host).owner(request.session)?));
+    let owners = permissions.iter().filter_map(|(host, _)| owner(*host)).collect();
+    json(&View { user, permissions, owners, silent: &counts.unresponsive })
 }
 
 pub(super) async fn create(request: &ViewRequest<'_>) -> Result<String, Error> {

@@ -3,6 +3,7 @@
 use kontiki_broker::events::request::{Page, Read};
 use kontiki_broker::events::{DEFAULT_STORE, store_name};
 use kontiki_broker::{Error, Operation, Session};
+use kontiki_definitions::Owned;
 use serde_json::json;
 
 use crate::request::{ViewRequest, json};
@@ -10,7 +11,10 @@ use crate::views::deadline::in_time;
 
 pub(super) fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
     let session = request.session;
-    let row = |name: &String| json!({ "name": name, "can": { "read": may_read(session, name) } });
+    let row = |name: &String| {
+        let owner = Owned::Topic(name).owner(session);
+        json!({ "name": name, "owner": owner, "can": { "read": may_read(session, name) } })
+    };
     let stores: Vec<_> = session.list_event_stores()?.iter().map(row).collect();
     json(&json!({ "stores": stores, "default": DEFAULT_STORE }))
 }

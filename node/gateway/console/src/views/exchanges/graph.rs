@@ -4,6 +4,7 @@ use kontiki_broker::access::Kind;
 use kontiki_broker::exchanges::{Argument, BindingTarget, Exchange, PatternSyntax};
 use kontiki_broker::topology::Edge;
 use kontiki_broker::{Error, Operation};
+use kontiki_definitions::Owned;
 use serde::{Deserialize, Serialize};
 
 use super::rows::{ExchangeRow, Target};
@@ -23,6 +24,7 @@ struct Params {
 
 #[derive(Serialize)]
 struct GraphView {
+    owner: Option<String>,
     exchanges: Vec<ExchangeRow>,
     bindings: Vec<BindingRow>,
     has_more_sources: bool,
@@ -48,6 +50,7 @@ struct BindingRow {
     filter: Option<String>,
     is_suspended: bool,
     can_unbind: bool,
+    owner: Option<String>,
 }
 
 pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
@@ -55,6 +58,7 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let graph = request.session.exchange_graph(&name, search.trim()).await?;
     let may = |operation| request.session.can(operation, &name);
     json(&GraphView {
+        owner: Owned::Exchange(&name).owner(request.session),
         exchanges: graph.exchanges.values().map(ExchangeRow::of).collect(),
         bindings: graph.edges.into_iter().map(|edge| row(request, edge)).collect(),
         has_more_sources: graph.has_more_sources,
@@ -68,6 +72,7 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
 }
 
 fn row(request: &ViewRequest<'_>, edge: Edge) -> BindingRow {
+    let owner = Owned::Binding(&edge).owner(request.session);
     let Edge { binding, to, is_suspended } = edge;
     let route = &binding.route;
     let (kind, name) = match &to {
@@ -87,6 +92,7 @@ fn row(request: &ViewRequest<'_>, edge: Edge) -> BindingRow {
         filter: binding.filter.as_ref().map(|filter| shorten(&filter.text)),
         is_suspended,
         can_unbind,
+        owner,
     }
 }
 

@@ -62,6 +62,8 @@ struct Row {
     id: String,
     offset: Option<String>,
     state: &'static str,
+    /// Whether a grace period holds the message, which is then scheduled without a time.
+    is_held: bool,
     sent_ms: i64,
     /// The end of the lease or delay.
     until_ms: Option<i64>,
@@ -102,6 +104,7 @@ impl Row {
                 DeliveryState::Scheduled => "scheduled",
                 DeliveryState::Moving => "moving",
             },
+            is_held: *state == DeliveryState::Scheduled && message.lease_until_ms == 0,
             sent_ms: message.sent_ms,
             until_ms: (message.lease_until_ms > 0).then_some(message.lease_until_ms),
             deliveries: message.acquired,

@@ -7,12 +7,14 @@ use kontiki_broker::exchanges::{BindingQuery, BindingTarget};
 use kontiki_broker::queues::{Description, QueueSettings};
 use kontiki_broker::topics::{queue_settings, settings as topic_settings};
 use kontiki_broker::{Error, FeatureLevel, Operation};
+use kontiki_definitions::Owned;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{QueueName, redrives, with_timeout};
 use crate::request::{ViewRequest, json as to_json};
 use crate::views::attention::{self, Problem};
+use crate::views::backups::Grace;
 use crate::views::{Rates, seconds};
 
 /// The number of source queues, and of bindings, that the page lists.
@@ -57,6 +59,8 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     to_json(&json!({
         "name": name,
         "is_dead_letter": is_dead_letter,
+        "owner": Owned::Queue(&name).owner(session),
+        "grace": Grace::of(&name, session),
         "problems": problems,
         "stats": description.ok().map(|description| stats(&description, session.time_ms())),
         "flow": own.and_then(|queue| queue.flow).map(Rates::from),
@@ -82,6 +86,7 @@ fn stats(queue: &Description, now_ms: i64) -> Value {
         "leased": queue.leased,
         "scheduled": queue.scheduled,
         "moving": queue.moving,
+        "held": queue.held,
         "bytes": queue.bytes,
         "counted_messages": queue.counted_messages,
         "counted_bytes": queue.counted_bytes,
@@ -95,6 +100,7 @@ fn stats(queue: &Description, now_ms: i64) -> Value {
         "leases_ended": totals.leases_ended,
         "moved": totals.moved,
         "dropped": totals.dropped,
+        "purged": totals.purged,
         "processing_ms": totals.processing_ms.checked_div(totals.timed),
     })
 }

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use kontiki_broker::topics::{PartitionDescription, PartitionSize};
 use kontiki_broker::{Error, Operation};
+use kontiki_definitions::Owned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::Instant;
 
 use crate::list::{Column, ListQuery};
 use crate::request::{ViewRequest, json};
+use crate::views::backups::Grace;
 use crate::views::{Rates, sort_key};
 
 /// The sizes of partitions whose leaders do not respond in this time are shown as unknown.
@@ -56,6 +58,8 @@ pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
     json(&json!({
         "partitions": partitions.len(),
         "unavailable": partitions.iter().filter(|partition| partition.size.is_none()).count(),
+        "owner": Owned::Topic(&name).owner(session),
+        "grace": Grace::of(&name, session),
         "records": total(offsets),
         "bytes": total(|size| size.bytes),
         "flow": flow.map(Rates::from),

@@ -17,6 +17,8 @@ export interface Column<T> {
   /** The value of the query parameter `sort` for the first click, such as `-available`. */
   sort?: string;
   hint?: string;
+  /** Makes the column optional: it is shown if a row needs it, or if the list is sorted by it. */
+  isNeededBy?: (row: T) => boolean;
 }
 
 interface TableProps<T> {
@@ -30,11 +32,13 @@ interface TableProps<T> {
   empty: ComponentChildren;
 }
 
+const field = (sort: string): string => sort.replace(/^-/, '');
+
 function Head<T>({ column }: { column: Column<T> }): VNode {
   const { title, sort, hint, isNumber } = column;
   const { sort: now = 'name' } = useQuery();
-  const by = now.replace(/^-/, '');
-  const isSorted = sort?.replace(/^-/, '') === by;
+  const by = field(now);
+  const isSorted = sort !== undefined && field(sort) === by;
   const [order, reversed] =
     now === by ? (['ascending', `-${by}`] as const) : (['descending', by] as const);
   const target = hrefWith({ sort: isSorted ? reversed : sort, page: null });
@@ -56,8 +60,13 @@ function Cell<T>({ column, row }: { column: Column<T>; row: T }): VNode {
   return <td class={`${column.isNumber ? 'number' : ''} ${isMuted ? 'muted' : ''}`}>{value}</td>;
 }
 
-export function Table<T>({ label, columns, rows, rowKey, empty }: TableProps<T>): VNode {
+export function Table<T>({ label, columns: all, rows, rowKey, empty }: TableProps<T>): VNode {
+  const { sort: now = 'name' } = useQuery();
   if (rows.length === 0) return <p class="empty">{empty}</p>;
+  const columns = all.filter(
+    ({ isNeededBy, sort }) =>
+      !isNeededBy || rows.some(isNeededBy) || (sort && field(sort) === field(now)),
+  );
   const [first, ...others] = columns;
   return (
     // A region that scrolls must be reachable with the keyboard.

@@ -1,5 +1,7 @@
 // The data of the access routes.
 
+import type { Owned } from '../../components/owner';
+
 /** The response of `/api/access`. */
 export interface Access {
   has_logins: boolean;
@@ -16,13 +18,15 @@ export interface User {
   roles: string[];
   is_disabled: boolean;
   has_password: boolean;
+  /** Null for a name that is not stored. A node of an earlier release omits it. */
+  origin?: 'local' | 'external' | 'unknown' | null;
   access_keys: number;
   /** Null if the nodes' defaults apply. */
   limits: { connections: number; requests_per_s: number; bytes_per_s: number } | null;
   connections: number | null;
 }
 
-export interface Rule {
+export interface Rule extends Owned {
   /** The rule in the syntax of the command line. */
   name: string;
   number: string;

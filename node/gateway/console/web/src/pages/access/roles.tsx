@@ -3,6 +3,7 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { post } from '../../api';
 import { Action, Field, type Values } from '../../components/action';
+import { OWNER, type Owned } from '../../components/owner';
 import { type Column, List } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { count } from '../../format';
@@ -10,7 +11,7 @@ import { href } from '../../router';
 import { type Access, MEANINGS } from './model';
 import { RoleLink } from './parts';
 
-interface Role {
+interface Role extends Owned {
   name: string;
   is_built_in: boolean;
   users: number;
@@ -73,6 +74,7 @@ export function Roles({ access }: { access: Access }): VNode {
     { title: 'Allows', cell: (role) => MEANINGS.get(role.name) ?? 'what its rules allow' },
     { title: 'Users', sort: '-users', isNumber: true, cell: references('users') },
     { title: 'Rules', sort: '-rules', isNumber: true, cell: references('rules') },
+    OWNER,
     {
       title: 'Action',
       cell: (role) => !role.is_built_in && <DeleteRole name={role.name} access={access} />,

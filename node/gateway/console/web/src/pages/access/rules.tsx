@@ -4,8 +4,9 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { post } from '../../api';
 import { Action, Field, type Values } from '../../components/action';
+import { OWNER } from '../../components/owner';
 import { type Column, List } from '../../components/table';
-import { Badges, Name } from '../../components/text';
+import { Badges, Name, Prose } from '../../components/text';
 import { hrefWith } from '../../router';
 import { type Access, ADMINISTRATOR, KINDS, MEANINGS, RIGHTS, type Rule } from './model';
 import { Choices, chosen, Options, RoleLink, UserLink } from './parts';
@@ -15,6 +16,12 @@ interface Props {
   access: Access;
   user?: string;
   role?: string;
+}
+
+interface Added {
+  number: string;
+  existed: boolean;
+  warning?: string | null;
 }
 
 function SubjectFields({ access, user, role: initialRole }: Props): VNode {
@@ -55,17 +62,26 @@ function SubjectFields({ access, user, role: initialRole }: Props): VNode {
 export function AddRule(props: Props): VNode {
   const add = async (values: Values, form: HTMLFormElement): Promise<ComponentChildren> => {
     const { decision, subject, kind, pattern } = values;
-    const { number, existed } = await post<{ number: string; existed: boolean }>(
-      'access/rule/add',
-      {
-        allow: decision === 'allow',
-        subject: subject === 'everybody' ? subject : { [subject]: values[subject] },
-        rights: chosen(form, 'right'),
-        kind,
-        pattern,
-      },
+    const { number, existed, warning } = await post<Added>('access/rule/add', {
+      allow: decision === 'allow',
+      subject: subject === 'everybody' ? subject : { [subject]: values[subject] },
+      rights: chosen(form, 'right'),
+      kind,
+      pattern,
+    });
+    if (!existed && !warning) return undefined;
+    return (
+      <>
+        <p>
+          {existed ? 'This rule already exists, as' : 'Added the rule as'} number {number}.
+        </p>
+        {warning && (
+          <p class="caution">
+            <Prose text={warning} />
+          </p>
+        )}
+      </>
     );
-    return existed && <p>This rule already exists, as number {number}.</p>;
   };
   return (
     <Action label="Add rule" confirm="Add" isAllowed={props.access.can.alter} onSubmit={add}>
@@ -148,6 +164,7 @@ const COLUMNS: Column<Rule>[] = [
   { title: 'Operations', cell: (rule) => rule.rights.join(', ') || 'none' },
   { title: 'Resource type', cell: (rule) => rule.kind },
   { title: 'Resource name', cell: (rule) => <Name name={rule.pattern} /> },
+  OWNER,
 ];
 
 export function Rules({ access, user, role }: Props): VNode {

@@ -1,6 +1,7 @@
 // One user: their properties, the check of a permission, and everything that grants or denies one.
 
 import type { VNode } from 'preact';
+import { ownerColumn } from '../../components/owner';
 import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Facts, Name, Unresponsive } from '../../components/text';
@@ -13,6 +14,8 @@ type Permission = [host: string, patterns: Record<string, string> | null];
 
 export interface UserView extends User {
   permissions: Permission[];
+  /** The owners of the permissions, by virtual host. */
+  owners?: Record<string, string>;
   silent: number[];
 }
 
@@ -25,6 +28,12 @@ const PERMISSION_COLUMNS: Column<Permission>[] = [
     }),
   ),
 ];
+
+const ORIGINS = {
+  local: 'local: a token with this name gets none of its roles or virtual host permissions',
+  external: 'external: a token with this name gets its roles and virtual host permissions',
+  unknown: 'unknown, and treated as local',
+};
 
 function Summary({ user }: { user: UserView }): VNode {
   return (
@@ -39,11 +48,19 @@ function Summary({ user }: { user: UserView }): VNode {
           token has this name.
         </p>
       )}
+      {user.origin === 'unknown' && (
+        <p class="caution">
+          This user was restored from a backup that does not say whether it had a password. If it
+          had one, run <code>kontiki user alter NAME --local</code>. If it was created for tokens,
+          use <code>--external</code> instead.
+        </p>
+      )}
       <Unresponsive nodes={user.silent} />
       <div class="card">
         <Facts
           facts={[
             ['Roles', roles(user)],
+            ['Origin', user.origin ? ORIGINS[user.origin] : undefined],
             ['Logs in with', credentials(user)],
             ['Limits on each node', limits(user)],
             ['Connections', connections(user)],
@@ -56,6 +73,7 @@ function Summary({ user }: { user: UserView }): VNode {
 
 export function UserDetails({ user, access }: { user: UserView; access: Access }): VNode {
   const { name } = user;
+  const owners = new Map(Object.entries(user.owners ?? {}));
   return (
     <>
       <Summary user={user} />
@@ -69,7 +87,7 @@ export function UserDetails({ user, access }: { user: UserView; access: Access }
         <Section title="Permissions in virtual hosts">
           <Table
             label="Permissions"
-            columns={PERMISSION_COLUMNS}
+            columns={[...PERMISSION_COLUMNS, ownerColumn(([host]: Permission) => owners.get(host))]}
             rows={user.permissions}
             rowKey={([host]) => host}
             empty={null}

@@ -25,7 +25,8 @@ export function credentials(user: User): string {
     user.has_password && 'password',
     user.access_keys > 0 && plural(user.access_keys, 'access key'),
   ];
-  return kinds.filter(Boolean).join(', ') || 'only a certificate or token';
+  const isLocal = user.origin === 'local' || user.origin === 'unknown';
+  return kinds.filter(Boolean).join(', ') || `only a certificate${isLocal ? '' : ' or token'}`;
 }
 
 export function limits({ limits }: User): string {
@@ -54,6 +55,13 @@ const COLUMNS: Column<User>[] = [
         {user.is_disabled && <Badges notes={[{ level: 'warning', text: 'disabled' }]} />}
       </>
     ),
+  },
+  {
+    title: 'Origin',
+    hint: "A token gets a user's roles only if the user is external",
+    cell: ({ origin }) =>
+      origin === 'unknown' ? <Badges notes={[{ level: 'warning', text: origin }]} /> : origin,
+    isNeededBy: (user) => Boolean(user.origin),
   },
   { title: 'Roles', cell: roles },
   { title: 'Logs in with', cell: credentials },

@@ -3,13 +3,14 @@
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
 import { Field, valuesOf } from '../../components/action';
+import { type Owned, Owner } from '../../components/owner';
 import { Contents, Loaded, Page } from '../../components/page';
 import { Name } from '../../components/text';
 import { href, navigate, useQuery } from '../../router';
 import { NewestEvents } from './newest';
 
 interface Stores {
-  stores: { name: string; can: { read: boolean } }[];
+  stores: ({ name: string; can: { read: boolean } } & Owned)[];
   default: string;
 }
 
@@ -53,6 +54,7 @@ function Store({ stores, default: defaultStore }: Stores): VNode {
           Open stream
         </button>
       </form>
+      <Owner owner={listed?.owner} />
       <Contents>
         {listed?.can.read === false ? (
           <p class="caution">

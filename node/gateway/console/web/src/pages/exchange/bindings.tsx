@@ -1,6 +1,7 @@
 // The bindings of the diagram as a table, and the bindings that both leave out.
 
 import type { VNode } from 'preact';
+import { OWNER } from '../../components/owner';
 import { type Column, Table } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { count, plural } from '../../format';
@@ -31,6 +32,7 @@ const COLUMNS: Column<Binding>[] = [
   },
   { title: 'Arguments', cell: (binding) => <Name name={binding.arguments} /> },
   { title: 'Filter', cell: ({ filter }) => <Name name={filter ?? ''} /> },
+  OWNER,
 ];
 
 interface Props {

@@ -1,5 +1,7 @@
 // The data of the page, and the links that the diagram draws from it.
 
+import type { Owned } from '../../components/owner';
+
 export interface Exchange {
   name: string;
   kind: string;
@@ -14,7 +16,7 @@ export interface Target {
   name: string;
 }
 
-export interface Binding {
+export interface Binding extends Owned {
   id: string;
   source: string;
   to: Target;
@@ -26,7 +28,7 @@ export interface Binding {
   can_unbind: boolean;
 }
 
-export interface Graph {
+export interface Graph extends Owned {
   exchanges: Exchange[];
   bindings: Binding[];
   has_more_sources: boolean;

@@ -2,6 +2,7 @@
 
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
+import { Owner } from '../../components/owner';
 import { Loaded, Page, Section } from '../../components/page';
 import { Search } from '../../components/table';
 import { ErrorText, Name, type Note } from '../../components/text';
@@ -87,6 +88,7 @@ export function ExchangePage(): VNode {
       <Loaded state={state}>
         {(graph) => (
           <>
+            <Owner owner={graph.owner} />
             {exchange && <Summary exchange={exchange} graph={graph} />}
             <Routing name={name} graph={graph} />
           </>

@@ -12,7 +12,13 @@ import { type Finding, linkedNames } from './attention';
 
 export interface BacklogLists {
   attention: Finding[];
-  longest: { name: string; notes: Note[]; available: number; oldest_s: number | null }[];
+  longest: {
+    name: string;
+    notes: Note[];
+    available: number;
+    held?: number;
+    oldest_s: number | null;
+  }[];
   lagging_groups: GroupRow[];
   behind: Subscription[];
 }
@@ -23,6 +29,7 @@ interface Backlog {
   notes: Note[];
   url: string;
   size: number | null;
+  held?: number;
   oldest_s?: number | null;
 }
 
@@ -40,6 +47,12 @@ const COLUMNS: Column<Backlog>[] = [
   },
   { title: 'Kind', cell: (row) => row.kind },
   { title: 'Waiting', isNumber: true, cell: (row) => count(row.size) },
+  {
+    title: 'Held',
+    isNumber: true,
+    cell: (row) => count(row.held ?? 0),
+    isNeededBy: (row) => Boolean(row.held),
+  },
   { title: 'Oldest', isNumber: true, cell: (row) => age(row.oldest_s) },
 ];
 

@@ -3,7 +3,7 @@
 import type { VNode } from 'preact';
 import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
-import { Badges, type Note, Prose } from '../../components/text';
+import { Badges, Name, type Note, Prose } from '../../components/text';
 import { age, bytes, count, UNKNOWN } from '../../format';
 
 interface Disk {
@@ -22,13 +22,22 @@ interface ClusterNode {
   disk: Disk | null;
 }
 
+interface Problem extends Note {
+  advice: string;
+  for_s: number;
+  /** Whether the notice above the page presents it. */
+  is_role?: boolean;
+}
+
 export interface Cluster {
-  problems: { level: Note['level']; text: string; advice: string; for_s: number }[];
+  id?: string;
+  problems: Problem[];
   nodes: ClusterNode[];
   shards: number;
 }
 
-export function Problems({ cluster: { problems } }: { cluster: Cluster }): VNode | null {
+export function Problems({ cluster }: { cluster: Cluster }): VNode | null {
+  const problems = cluster.problems.filter((problem) => !problem.is_role);
   if (problems.length === 0) return null;
   return (
     <Section title="Cluster problems">
@@ -80,6 +89,11 @@ export function Nodes({ cluster }: { cluster: Cluster | null }): VNode {
         rowKey={(node) => node.name}
         empty="Viewing nodes and their problems requires permission to describe the cluster."
       />
+      {cluster?.id && (
+        <p class="hint">
+          Cluster id: <Name name={cluster.id} />
+        </p>
+      )}
     </Section>
   );
 }

@@ -3,12 +3,14 @@
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
 import { HistoryCharts } from '../../components/chart';
+import type { Grace } from '../../components/grace';
 import { Loaded, Page, Section } from '../../components/page';
 import { Figures, Unresponsive } from '../../components/text';
 import { count, rate, UNKNOWN } from '../../format';
 import { useSession } from '../../session';
 import { Attention } from './attention';
 import { type BacklogLists, Backlogs } from './backlogs';
+import { BackupFacts, type Backups, GracePeriod, OverdueBackup } from './backups';
 import { type Cluster, Nodes, Problems } from './cluster';
 import './overview.css';
 
@@ -20,20 +22,28 @@ interface Totals {
 interface Overview extends BacklogLists {
   cluster: Cluster | null;
   topics: Totals;
-  queues: Totals & Record<'available' | 'leased' | 'scheduled' | 'dead_letters', number | null>;
+  queues: Totals &
+    Record<'available' | 'leased' | 'scheduled' | 'dead_letters', number | null> & {
+      held?: number | null;
+    };
   groups: number;
   is_complete: boolean;
   silent: number[];
+  /** A node of an earlier release omits the optional fields. */
+  backups?: Backups | null;
+  grace?: Grace | null;
+  has_data?: boolean;
 }
 
 /** Says that all is well only if current and complete figures show it. */
 function Verdict({ overview, isFresh }: { overview: Overview; isFresh: boolean }): VNode | null {
-  const { cluster, attention, silent, is_complete } = overview;
+  const { cluster, attention, silent, is_complete, backups, grace } = overview;
   if (silent.length > 0) return <Unresponsive nodes={silent} />;
   if (!is_complete) {
     return <p class="caution">Some figures have not been reported, so problems may be missing.</p>;
   }
   if (!isFresh || attention.length > 0 || cluster?.problems.length) return null;
+  if (grace || backups?.is_overdue) return null;
   return (
     <p class="overview-healthy">
       {cluster
@@ -54,6 +64,7 @@ function Summary({
   // Without any topic or queue, a missing sum is 0, not unknown.
   const of = (totals: Totals, sum?: number | null, format = count): string =>
     totals.count === 0 ? '0' : atLeast(format(sum));
+  const held: [string, string][] = queues.held ? [['Held', of(queues, queues.held)]] : [];
   return (
     <Section title="Activity">
       <Figures
@@ -72,6 +83,7 @@ function Summary({
           ['Available', of(queues, queues.available)],
           ['Leased', of(queues, queues.leased)],
           ['Scheduled', of(queues, queues.scheduled)],
+          ...held,
           ['Dead letters', of(queues, queues.dead_letters)],
         ]}
       />
@@ -79,20 +91,32 @@ function Summary({
   );
 }
 
+function Data({ overview }: { overview: Overview }): VNode {
+  return (
+    <>
+      <Attention findings={overview.attention} />
+      {overview.grace && <GracePeriod grace={overview.grace} />}
+      <Summary overview={overview} />
+      {overview.cluster && <HistoryCharts kind="cluster" isCompact />}
+      <Backlogs lists={overview} />
+      {overview.backups && <BackupFacts backups={overview.backups} />}
+    </>
+  );
+}
+
 export function OverviewPage(): VNode {
   const state = useApi<Overview>('overview');
   const { isStale } = useSession();
+  const hasData = state.data?.has_data ?? true;
   return (
     <Page title="Overview">
       <Loaded state={state}>
         {(overview) => (
           <>
-            <Verdict overview={overview} isFresh={!state.error && !isStale} />
+            {hasData && <Verdict overview={overview} isFresh={!state.error && !isStale} />}
+            <OverdueBackup backups={overview.backups} />
             {overview.cluster && <Problems cluster={overview.cluster} />}
-            <Attention findings={overview.attention} />
-            <Summary overview={overview} />
-            {overview.cluster && <HistoryCharts kind="cluster" isCompact />}
-            <Backlogs lists={overview} />
+            {hasData && <Data overview={overview} />}
             <Nodes cluster={overview.cluster} />
           </>
         )}

@@ -58,6 +58,17 @@ function contents({ stats }: Queue, includesLeased: boolean): string {
   return `all ${states} messages${now === null ? '' : ` (now ${plural(now, 'message')})`}`;
 }
 
+/** Both a purge and a deletion remove held messages. */
+function Held({ queue: { stats } }: { queue: Queue }): VNode | null {
+  if (!stats?.held) return null;
+  return (
+    <p class="caution">
+      It also deletes {plural(stats.held, 'held message')}, which a grace period keeps after a
+      restore.
+    </p>
+  );
+}
+
 function Purge({ queue, onChange }: Props): VNode {
   const { name } = queue;
   const includesLeased = setting(queue, 'purge_scope') === 'all';
@@ -72,6 +83,7 @@ function Purge({ queue, onChange }: Props): VNode {
         This permanently deletes {contents(queue, includesLeased)} from <Name name={name} />,
         whatever the filter. {!includesLeased && 'Leased messages stay.'}
       </p>
+      <Held queue={queue} />
       <p>Dead letters whose target is missing or full are also deleted.</p>
     </Action>
   );
@@ -92,6 +104,7 @@ function Delete({ queue }: { queue: Queue }): VNode {
       onSubmit={remove}
     >
       <p>This permanently deletes the queue, its bindings, and {contents(queue, true)}.</p>
+      <Held queue={queue} />
       {queue.is_dead_letter && (
         <p class="caution">The dead letters of other queues will have no target.</p>
       )}

@@ -5,12 +5,12 @@ import type { Column } from '../../components/table';
 import { Name } from '../../components/text';
 import { count, time, UNKNOWN } from '../../format';
 import { hrefWith } from '../../router';
-import { type Message, reasonText } from './model';
+import { type Message, reasonText, stateText } from './model';
 
 const SENT: Column<Message> = { title: 'Stored', cell: (message) => time(message.sent_ms) };
 
 const DELIVERY: Column<Message>[] = [
-  { title: 'State', cell: (message) => message.state },
+  { title: 'State', cell: stateText },
   { title: 'Deliveries', isNumber: true, cell: (message) => count(message.deliveries) },
 ];
 

@@ -114,6 +114,12 @@ export function DeleteMatching({ queue, filter, onChange }: MatchingProps): VNod
     <DeleteMessages name={name} ids={ids} onChange={onChange}>
       <div>
         <ScanProgress scan={withRemaining(scan, queue)} />
+        {!!queue.stats?.held && (
+          <p class="caution">
+            The queue has {plural(queue.stats.held, 'held message')}. Those that match are deleted
+            too.
+          </p>
+        )}
         {!isRunning && next !== null && (
           <p class="caution">The scan is incomplete. Only the messages found so far are deleted.</p>
         )}

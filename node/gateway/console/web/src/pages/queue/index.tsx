@@ -3,6 +3,8 @@
 import { Fragment, type VNode } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { useApi } from '../../api';
+import { GraceNotice } from '../../components/grace';
+import { Owner } from '../../components/owner';
 import { Contents, Loaded, Page, Tabs } from '../../components/page';
 import { Problems } from '../../components/problems';
 import { Figures } from '../../components/text';
@@ -37,12 +39,16 @@ function limits({ stats, length_max = null, bytes_max = null }: Queue): [string,
 
 function QueueFigures({ queue }: { queue: Queue }): VNode {
   const { stats, flow } = queue;
+  const ifAny = (label: string, messages?: number): [string, string][] =>
+    messages ? [[label, count(messages)]] : [];
   return (
     <Figures
       figures={[
         ['Available', count(stats?.available)],
         ['Leased', count(stats?.leased)],
         ['Scheduled', count(stats?.scheduled)],
+        ...ifAny('Moving', stats?.moving),
+        ...ifAny('Held', stats?.held),
         ['Oldest', age(stats?.oldest_s)],
         ['Consumers', count(stats?.consumers)],
         ['In/s', rate(flow?.records_in)],
@@ -100,7 +106,9 @@ export function QueuePage(): VNode {
       <Loaded state={state}>
         {(queue) => (
           <Fragment key={created.current}>
+            <Owner owner={queue.owner} />
             <Problems problems={queue.problems} />
+            <GraceNotice grace={queue.grace} />
             <QueueFigures queue={queue} />
             <ActiveRedrive queue={queue} />
             <QueueTabs queue={queue} revision={revision} />

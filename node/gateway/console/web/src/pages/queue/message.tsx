@@ -8,7 +8,7 @@ import { Loaded } from '../../components/page';
 import { Facts, Name } from '../../components/text';
 import { count, time } from '../../format';
 import { href, hrefWith, navigate } from '../../router';
-import { type Message, reasonText } from './model';
+import { type Message, reasonText, stateText } from './model';
 
 interface Detail {
   message: Message;
@@ -25,7 +25,7 @@ function MessageFacts({ message }: { message: Message }): VNode {
         ['Reason', reason ? reasonText(reason) : undefined],
         ['Error', error ? <Name name={error} /> : undefined],
         ['Origin', origin ? <Name name={origin} page="/queue" /> : undefined],
-        ['State', until_ms ? `${state} until ${time(until_ms)}` : state],
+        ['State', until_ms ? `${state} until ${time(until_ms)}` : stateText(message)],
         ['Stored', time(message.sent_ms)],
         ['Deliveries', hasCounts ? `${count(deliveries)} (${count(failures)} failed)` : undefined],
         ['Offset', message.offset],

@@ -1,6 +1,8 @@
 // The responses of the routes in `views/queue`.
 
+import type { Grace } from '../../components/grace';
 import type { Content } from '../../components/message';
+import type { Owned } from '../../components/owner';
 import type { Problem } from '../../components/problems';
 import type { Setting } from '../../components/settings';
 
@@ -9,6 +11,8 @@ export interface Stats {
   leased: number;
   scheduled: number;
   moving: number;
+  /** Expired messages that a grace period keeps. An earlier release omits this and `purged`. */
+  held?: number;
   bytes: number;
   /** The figures that `length_max` and `bytes_max` limit. */
   counted_messages: number | null;
@@ -23,6 +27,7 @@ export interface Stats {
   leases_ended: number;
   moved: number;
   dropped: number;
+  purged?: number;
   /** The mean time from the last delivery to the acknowledgement. */
   processing_ms: number | null;
 }
@@ -44,10 +49,11 @@ export interface Redrive {
   failure: string | null;
 }
 
-export interface Queue {
+export interface Queue extends Owned {
   name: string;
   is_dead_letter: boolean;
   problems: Problem[];
+  grace?: Grace | null;
   /** Null if the queue's leader did not respond, like `redrives`. */
   stats: Stats | null;
   flow: { records_in: number; records_out: number } | null;
@@ -70,6 +76,7 @@ export interface Message {
   id: string;
   offset: string;
   state: 'available' | 'leased' | 'scheduled' | 'moving';
+  is_held?: boolean;
   sent_ms: number;
   /** The end of the lease or delay. */
   until_ms: number | null;
@@ -95,8 +102,10 @@ export interface Selection {
 export const setting = (queue: Queue, name: string): string =>
   queue.settings.find((it) => it.name === name)?.value ?? '';
 
-export const length = ({ available, leased, scheduled, moving }: Stats): number =>
-  available + leased + scheduled + moving;
+export const length = ({ available, leased, scheduled, moving, held = 0 }: Stats): number =>
+  available + leased + scheduled + moving + held;
+
+export const stateText = ({ state, is_held }: Message): string => (is_held ? 'held' : state);
 
 const REASONS = new Map([
   ['', 'Not a dead letter'],

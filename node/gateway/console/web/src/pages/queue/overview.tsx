@@ -52,6 +52,7 @@ function Delivery({ queue: { stats } }: { queue: Queue }): VNode {
           ['Expired leases', count(stats?.leases_ended)],
           ['Moved to other queues', count(stats?.moved)],
           ['Dropped', count(stats?.dropped)],
+          ['Purged', count(stats?.purged)],
         ]}
       />
     </Section>

@@ -14,6 +14,7 @@ interface Queue {
   leased: number | null;
   scheduled: number | null;
   moving: number | null;
+  held?: number | null;
   oldest_s: number | null;
   consumers: number | null;
   bytes: number | null;
@@ -39,6 +40,10 @@ const COLUMNS: Column<Queue>[] = [
     ),
   },
   figure('Available', '-available', (it) => count(it.available), 'Can be received now'),
+  {
+    ...figure('Held', '-held', (it) => count(it.held), 'Expired, and kept by a grace period'),
+    isNeededBy: (it) => Boolean(it.held),
+  },
   figure('Oldest', '-oldest', (it) => age(it.oldest_s), 'Age of the oldest message'),
   figure('Leased', '-leased', (it) => count(it.leased), 'Delivered and not yet settled'),
   figure('Scheduled', '-scheduled', (it) => count(it.scheduled), 'Available at a later time'),

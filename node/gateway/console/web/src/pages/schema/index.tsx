@@ -4,6 +4,7 @@
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
 import { type Content, ContentView } from '../../components/message';
+import { type Owned, Owner } from '../../components/owner';
 import { Loaded, Page, Section } from '../../components/page';
 import { Facts, Name } from '../../components/text';
 import { count } from '../../format';
@@ -18,7 +19,8 @@ interface Subject {
   total: number;
   compatibility: string;
   mode: string;
-  converters: { from: string; to: string; patch: Content }[];
+  converters: ({ from: string; to: string; patch: Content } & Owned)[];
+  settings_owner?: string | null;
   can: { read: boolean };
 }
 
@@ -63,11 +65,12 @@ function Texts({ name, versions, current }: TextsProps): VNode {
 function Converters({ converters }: Pick<Subject, 'converters'>): VNode {
   return (
     <Section title="Converters">
-      {converters.map(({ from, to, patch }, at) => (
+      {converters.map(({ from, to, patch, owner }, at) => (
         <details key={`${from}\n${to}`} class="schema-converter">
           <summary>
             From <Name name={from} /> to <Name name={to} />
           </summary>
+          <Owner owner={owner} />
           <ContentView content={patch} label={`Patch of converter ${at + 1}`} />
         </details>
       ))}
@@ -76,7 +79,7 @@ function Converters({ converters }: Pick<Subject, 'converters'>): VNode {
 }
 
 function SubjectView({ name, subject }: { name: string; subject: Subject }): VNode {
-  const { versions, total, converters } = subject;
+  const { versions, total, converters, settings_owner } = subject;
   const latest = versions.find((version) => !version.is_deleted) ?? versions[0];
   const { version: current = String(latest.version) } = useQuery();
   const listed = total > versions.length ? `; the newest ${count(versions.length)} are listed` : '';
@@ -86,6 +89,7 @@ function SubjectView({ name, subject }: { name: string; subject: Subject }): VNo
         facts={[
           ['Compatibility', subject.compatibility],
           ['Mode', subject.mode],
+          ['Owner of the settings', settings_owner ? <Name name={settings_owner} /> : undefined],
           ['Versions', count(total) + listed],
         ]}
       />

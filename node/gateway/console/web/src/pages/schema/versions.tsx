@@ -3,6 +3,7 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { Field } from '../../components/action';
+import { OWNER, type Owned } from '../../components/owner';
 import { type Column, Table } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { count, time } from '../../format';
@@ -11,7 +12,7 @@ import { hrefWith } from '../../router';
 /** The number of rows that leaves the differences on the first screen. */
 const ROWS_AT_FIRST = 5;
 
-export interface Version {
+export interface Version extends Owned {
   version: number;
   id: number;
   label: string;
@@ -43,6 +44,7 @@ function columns(current: string): Column<Version>[] {
     { title: 'Format', cell: ({ format }) => format },
     { title: 'References', isNumber: true, cell: ({ references }) => count(references) },
     { title: 'Registered', cell: ({ created_ms }) => time(created_ms) },
+    OWNER,
   ];
 }
 

@@ -2,13 +2,14 @@
 
 import type { VNode } from 'preact';
 import { HistoryCharts } from '../../components/chart';
+import { OWNER, type Owned } from '../../components/owner';
 import { Page, Section } from '../../components/page';
 import { type Column, List } from '../../components/table';
 import { Badges, Name, type Note } from '../../components/text';
 import { age, count, UNKNOWN } from '../../format';
 import { href, useQuery } from '../../router';
 
-export interface Subscription {
+export interface Subscription extends Owned {
   name: string;
   notes: Note[];
   pattern: string;
@@ -59,6 +60,7 @@ const COLUMNS: Column<Subscription>[] = [
       return behind === null ? UNKNOWN : 'none';
     },
   },
+  OWNER,
 ];
 
 export function SubscriptionsPage(): VNode {

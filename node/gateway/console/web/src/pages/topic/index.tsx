@@ -4,6 +4,8 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { useApi } from '../../api';
 import { HistoryCharts } from '../../components/chart';
+import { GraceNotice } from '../../components/grace';
+import { Owner } from '../../components/owner';
 import { Contents, Loaded, Page, Section, Tabs } from '../../components/page';
 import { SettingsTable } from '../../components/settings';
 import { Figures, type Note, Unresponsive } from '../../components/text';
@@ -53,7 +55,9 @@ function Details({ changes, ...props }: TopicProps & { changes: number }): VNode
   );
   return (
     <>
+      <Owner owner={topic.owner} />
       <Unresponsive nodes={topic.silent} />
+      <GraceNotice grace={topic.grace} />
       <Figures
         figures={[
           [hasGaps ? 'Records, at most' : 'Records', count(topic.records)],

@@ -1,6 +1,8 @@
 // The responses of the topic's routes.
 
+import type { Grace } from '../../components/grace';
 import type { Content, Header } from '../../components/message';
+import type { Owned } from '../../components/owner';
 import type { ScanPart } from '../../components/scan';
 import type { Setting } from '../../components/settings';
 
@@ -11,7 +13,8 @@ export interface Flow {
   bytes_out: number;
 }
 
-export interface Topic {
+export interface Topic extends Owned {
+  grace?: Grace | null;
   partitions: number;
   /** The number of partitions whose leaders did not respond. */
   unavailable: number;

@@ -1,0 +1,37 @@
+// The owner of the definitions file that manages an object. Only administrators are told it.
+
+import type { VNode } from 'preact';
+import type { Column } from './table';
+import { Name } from './text';
+
+export interface Owned {
+  /** A node of an earlier release omits it. */
+  owner?: string | null;
+}
+
+export function Owner({ owner }: Owned): VNode | null {
+  if (!owner) return null;
+  return (
+    <p class="hint">
+      Owner:{' '}
+      <strong>
+        <Name name={owner} />
+      </strong>
+      . Applying its definitions file can revert changes that you make here.
+    </p>
+  );
+}
+
+export function ownerColumn<T>(ownerOf: (row: T) => Owned['owner']): Column<T> {
+  return {
+    title: 'Owner',
+    hint: 'Owner of the definitions file that manages it',
+    cell: (row) => {
+      const owner = ownerOf(row);
+      return owner ? <Name name={owner} /> : '';
+    },
+    isNeededBy: (row) => Boolean(ownerOf(row)),
+  };
+}
+
+export const OWNER = ownerColumn<Owned>((row) => row.owner);
