@@ -194,6 +194,44 @@ def edit(it: Cluster, file: str) -> None:
     assert json.loads(it.run("apply - --output json", longer)) == {"changes": []}
 
 
+def leave_behind(it: Cluster) -> None:
+    kept = 'owner = "bank"\n[[queue]]\nname = "bank.jobs"\n'
+    omitted = """
+        topic = [{ name = "cards" }]
+        rule = [{ who = "eve", deny = ["read"], kind = "topic", name = "cards" }]
+    """
+    it.run("apply -", omitted + kept)
+    assert "Owner: bank" in it.run("topic describe cards")
+    assert json.loads(it.run("queue describe bank.jobs --output json"))["owner"] == "bank"
+    plan = json.loads(it.run("apply - --dry-run --output json", kept))
+    text = it.run("apply -", kept)
+    for key, prefix in ("left_behind", "left behind:"), ("opened", "warning: opens"):
+        [note] = plan[key]
+        assert f"{prefix} topic cards: {note['detail']}\n" in text, text
+    assert "user:eve" in text and "regardless of --prune" in text, text
+    assert it.run("apply -", kept).startswith("left behind: topic cards")
+
+
+def declare_a_filled_topic(it: Cluster) -> None:
+    """A policy lowers the retention only when the earlier records are gone."""
+
+    def settings() -> Any:
+        return json.loads(it.run("topic describe old --output json"))["settings"]
+
+    policy = {"pattern": "^old$", "definition": {"max-age": "30D", "max-length-bytes": 1}}
+    it.http("PUT", "/api/policies/%2F/old", policy)
+    it.run("topic create old")
+    it.run("produce old", "record\n")
+    stream = {"durable": True, "arguments": {"x-queue-type": "stream"}}
+    it.http("PUT", "/api/queues/%2F/old", stream)
+    wait_until(lambda: settings()["retention_ms"] == "2592000000", "the longer age", 120, 0.5)
+    assert settings()["retention_bytes"] == "-1" and "spared" not in it.run("export")
+    end = confluent_kafka.TopicPartition("old", 0, 1)
+    for deleted in it.kafka.delete_records([end]).values():
+        deleted.result()
+    wait_until(lambda: settings()["retention_bytes"] == "1", "the lower size", 120, 0.5)
+
+
 def confirm(it: Cluster, profiles: Path) -> None:
     """A profile demands confirmation for the same changes as in other commands."""
     profiles.write_text(f'[profiles.prod]\nbootstrap = ["{it.at["client"]}"]\nconfirm = true\n')
@@ -240,6 +278,8 @@ with tempfile.TemporaryDirectory() as one, DevCluster(Path(one), *FLAGS, nodes=1
     assert cluster.run("apply -", blocks("toml")[0]) == "No changes\n"
     exported, originals = cluster.run("export"), described(cluster)
     assert cluster.run("apply - --prune", exported) == "No changes\n"
+    leave_behind(cluster)
+    declare_a_filled_topic(cluster)
     del cluster
 with tempfile.TemporaryDirectory() as two, DevCluster(Path(two), *FLAGS, nodes=1) as node:
     cluster = Cluster(node)

@@ -204,7 +204,8 @@ async fn a_plan_names_every_way_in_which_it_opens_data() {
 async fn removing_a_policy_opens_the_queue_of_its_dead_letters() {
     let node = node().await;
     let base = "[[topic]]; name = 'cards'; [[queue]]; name = 'dead'
-        [[queue]]; name = 'log'; arguments = {}; [[binding]]; exchange = 'amq.fanout'; queue = 'dead'
+        [[queue]]; name = 'log'; arguments = {}
+        [[binding]]; exchange = 'amq.fanout'; queue = 'dead'
         [[feed]]; name = 'f'; pattern = 'cards'; queue = 'log'
         [[rule]]; who = 'bob'; deny = ['read']; kind = 'topic'; name = 'cards'";
     deploy(&node.session(), &file(base), None).await;
