@@ -73,13 +73,17 @@ def check_outage_max(folder: Path) -> None:
 
 def check_rejections(folder: Path) -> None:
     """A wrong secret costs four dead letters, and they keep their ids in a redrive."""
-    status = 400
-    with proxied(folder, lambda *_: status, queue='"in"') as (cluster, endpoint, link), endpoint:
+    statuses = [400, 413, 422]
+
+    def respond(_path: str, _headers: object, body: bytes) -> int:
+        return statuses[int(body) % len(statuses)]
+
+    with proxied(folder, respond, queue='"in"') as (cluster, endpoint, link), endpoint:
         create_queue(cluster, "in", "attempts_max=1")
         send(cluster, "in", [str(n) for n in range(200)])
-        link.run().await_problem("paused: HTTP status 400")
+        link.run().await_problem("paused: HTTP status 4")
         until("retries", lambda: len(endpoint.requests) > 200)
-        status = 204
+        statuses = [204]
         link.await_idle()
         equal(count(cluster, "in.dead"), 4)
         before = len(endpoint.requests)

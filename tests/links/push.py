@@ -323,7 +323,6 @@ def check_invalid_runs(folder):
                 until(f"an empty {queue}", lambda queue=queue: count(cluster, queue) == 0)
                 until("dead letters", lambda queue=queue: count(cluster, f"{queue}.dead") == 100)
         equal([it.decode() for it in endpoint.bodies("t422")], bodies)
-        equal(len(endpoint.bodies("q422")), len(bodies))
         assert not any("kontiki-dlq-message-id" in it for _, it, _ in endpoint.requests)
 
 

@@ -5,7 +5,7 @@
 //! fail in a row, the breaker opens, and only one message at a time probes the endpoint.
 //!
 //! Rejections count at once and never open the breaker, because valid messages may follow any number
-//! of invalid ones. Only a streak of status 400, which can mean a wrong secret, follows the rule.
+//! of invalid ones. Only a streak of them, which can mean a wrong secret, follows the rule.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::endpoint::{Failure, Kind};
 use super::settle::Action;
 
-/// An outage is suspected when this many different messages fail, or get status 400, in a row.
+/// An outage is suspected when this many different messages fail, or are rejected, in a row.
 const STREAK_MAX: u32 = 5;
 /// Maximum number of remembered messages. A forgotten one only gets more time.
 const FAILING_MAX: usize = 16_384;
@@ -41,10 +41,10 @@ pub(super) struct Breaker {
     succeeded: Option<Instant>,
     /// The number of messages that have failed for the first time since the last success.
     failures: u32,
-    /// The number of responses with status 400 since the last 2xx response.
+    /// The number of rejections since the last 2xx response.
     rejections: u32,
-    /// The time at which they reached [`STREAK_MAX`].
-    rejected_since: Option<Instant>,
+    /// The time at which they reached [`STREAK_MAX`], and the age from which the next one counts.
+    rejected_since: Option<(Instant, Duration)>,
     /// The messages whose last request has failed, by id.
     failing: HashMap<String, History>,
     pause: Option<Pause>,
@@ -152,10 +152,8 @@ impl Breaker {
             Kind::Rejected if others_succeed => return Action::Reject(reason()),
             Kind::Rejected => match self.extend_rejections(now) {
                 // Longer than the streak has lasted, so that retries do not displace new messages.
-                Some(age) if age < self.outage_max => {
-                    postpone((age.as_millis() as u64 * 2 / PAUSE_MS_MIN + 1).ilog2())
-                }
-                Some(_) | None => return Action::Reject(reason()),
+                Some(age) => postpone((age.as_millis() as u64 * 2 / PAUSE_MS_MIN + 1).ilog2()),
+                None => return Action::Reject(reason()),
             },
             Kind::Failed | Kind::Refused if others_succeed => Action::Fail(reason()),
             Kind::Failed if now - first >= self.outage_max => Action::Fail(reason()),
@@ -171,10 +169,20 @@ impl Breaker {
         action
     }
 
-    /// Counts a status 400. Returns the duration of the suspected outage, if there is one.
+    /// Records a rejection. Returns the duration of the suspected outage, or `None` if the rejection
+    /// counts. After `outage_max`, one counts per pause, so that a wrong secret empties no queue.
     fn extend_rejections(&mut self, now: Instant) -> Option<Duration> {
         self.rejections = self.rejections.saturating_add(1);
-        (self.rejections >= STREAK_MAX).then(|| now - *self.rejected_since.get_or_insert(now))
+        if self.rejections < STREAK_MAX {
+            return None;
+        }
+        let (since, age_max) = self.rejected_since.get_or_insert((now, self.outage_max));
+        let age = now - *since;
+        if age < *age_max {
+            return Some(age);
+        }
+        *age_max = age + self.outage_max.min(Duration::from_millis(PAUSE_MS_MAX));
+        None
     }
 
     /// Opens the breaker. Requests that were already running do not lengthen its backoff.
@@ -273,7 +281,13 @@ mod tests {
             assert_eq!(action, Action::Postpone(Duration::from_millis(delay_ms)));
         }
         advance(HOUR).await;
-        assert!((4..300).all(|id| fail(&mut breaker, &id.to_string(), Kind::Rejected)));
+        for _ in 0..3 {
+            let counted = (4..300).filter(|id| fail(&mut breaker, &id.to_string(), Kind::Rejected));
+            assert_eq!(counted.count(), 1);
+            advance(Duration::from_millis(PAUSE_MS_MAX)).await;
+        }
+        let mut strict = Breaker::new(Duration::ZERO);
+        assert!((0..300).all(|id| fail(&mut strict, &id.to_string(), Kind::Rejected)));
         assert!(breaker.suspects_outage());
     }
 

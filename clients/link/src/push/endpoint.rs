@@ -42,7 +42,7 @@ pub(super) struct Failure {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The endpoint blames the message's content, so a retry would fail too.
+    /// The endpoint blames the content of a message that holds up its FIFO group.
     Invalid,
     /// The endpoint blames the request, as many also do for a wrong secret.
     Rejected,
@@ -101,7 +101,7 @@ impl Endpoint {
         })?;
         let Some(bytes_max) = self.output_bytes_max.filter(|_| response.status().is_success())
         else {
-            return classify(response).await.map(|()| None);
+            return classify(response, !message.group.is_empty()).await.map(|()| None);
         };
         let headers = std::mem::take(response.headers_mut());
         let body = read_body(response, bytes_max).await;
@@ -131,7 +131,7 @@ impl Endpoint {
     }
 }
 
-async fn classify(response: Response) -> Result<(), Failure> {
+async fn classify(response: Response, is_grouped: bool) -> Result<(), Failure> {
     let text = |name| response.headers().get(name).and_then(|it| it.to_str().ok());
     // The endpoint's own clock, if it tells the time.
     let now = text(DATE).and_then(|it| httpdate::parse_http_date(it).ok());
@@ -141,8 +141,8 @@ async fn classify(response: Response) -> Result<(), Failure> {
     let _ = read_body(response, IGNORED_BYTES_MAX).await;
     let kind = match status {
         200..=299 => return Ok(()),
-        413 | 422 => Kind::Invalid,
-        400 => Kind::Rejected,
+        413 | 422 if is_grouped => Kind::Invalid,
+        400 | 413 | 422 => Kind::Rejected,
         300..=399 | 401 | 403..=405 | 410 => Kind::Refused,
         429 | 503 => Kind::Unavailable,
         _ => Kind::Failed,
