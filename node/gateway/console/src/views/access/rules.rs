@@ -164,7 +164,8 @@ pub(super) async fn add(request: &ViewRequest<'_>) -> Result<String, Error> {
     let warning = rule_warning(&rule);
     let (number, existed) = request.session.add_rule(rule).await?;
     json(
-        &serde_json::json!({ "number": number.to_string(), "existed": existed, "warning": warning }),
+    let number = number.to_string();
+    json(&serde_json::json!({ "number": number, "existed": existed, "warning": warning }))
     )
 }
 
