@@ -163,10 +163,8 @@ pub(super) async fn add(request: &ViewRequest<'_>) -> Result<String, Error> {
     };
     let warning = rule_warning(&rule);
     let (number, existed) = request.session.add_rule(rule).await?;
-    json(
     let number = number.to_string();
     json(&serde_json::json!({ "number": number, "existed": existed, "warning": warning }))
-    )
 }
 
 pub(super) async fn delete(request: &ViewRequest<'_>) -> Result<String, Error> {
