@@ -86,6 +86,18 @@ impl Session {
         call.finish(result)
     }
 
+    /// Makes the origin of an imported user without a password unknown.
+    ///
+    /// # Errors
+    /// The user does not exist, or the catalog is unavailable.
+    #[boxed]
+    pub async fn doubt_user(&self, name: String) -> Result<(), Error> {
+        let call =
+            self.caller.start_with(Verb::AlterUser, &name, || "origin=unknown".to_owned())?;
+        let result = self.caller.auth.doubt_user(name).await;
+        call.finish(result)
+    }
+
     /// Sets a user's password from a RabbitMQ password hash.
     ///
     /// # Errors

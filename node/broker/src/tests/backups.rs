@@ -71,6 +71,27 @@ impl StoredBackup {
         }
     }
 
+    /// Restores the backup as if a first call had ended right after finishing the catalog.
+    async fn restore_after_interrupted_finish(&self, node: &TestNode) {
+        use kontiki_state::restore::{NewEra, RestoreCommand};
+        let (backup, session, mut counts) = (self.begun.backup, &node.session, BTreeMap::new());
+        session.begin_restore(self.contents()).await.unwrap();
+        for (shard, parts) in &self.parts {
+            for (number, BackupPart { rows, crc, .. }) in (0..).zip(parts) {
+                session.restore_part(backup, (*shard, number), rows.clone(), *crc).await.unwrap();
+            }
+            counts.insert(*shard, parts.len() as u64);
+        }
+        let shards = node.broker.node();
+        let era =
+            NewEra { era: kontiki_state::era::Era::at(shards.time_ms()), ..NewEra::default() };
+        let finish =
+            RestoreCommand::Finish { backup, parts: counts[&ShardId::CATALOG], era: Some(era) };
+        let deadline = shards.default_deadline();
+        shards.call_restore(ShardId::CATALOG, finish, Vec::new(), deadline).await.unwrap();
+        session.finish_restore(backup, counts).await.unwrap();
+    }
+
     pub(super) async fn restore(&self, session: &Session) {
         let begun = session.begin_restore(self.contents()).await.expect("the cluster is new");
         assert!(
@@ -226,11 +247,14 @@ async fn a_restored_user_stays_local_below_the_level_that_stores_it() {
         eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
         node
     };
-    let (old, new) = (start().await, start().await);
+    let (old, new, retried) = (start().await, start().await, start().await);
     old.session.create_user(user("ops", "administrator")).await.unwrap();
     let ann = NewUser { password: String::new(), ..user("ann", "administrator") };
     old.session.create_user(ann).await.unwrap();
-    back_up(&old.session).await.restore(&new.session).await;
+    let stored = back_up(&old.session).await;
+    stored.restore(&new.session).await;
+    stored.restore_after_interrupted_finish(&retried).await;
+    assert!(retried.broker.node().catalog.read(|it| it.access().user("ops").unwrap().is_local()));
     let access = new.broker.node().catalog.read(|catalog| Arc::clone(catalog.access()));
     assert_eq!(["ann", "ops"].map(|name| access.user(name).unwrap().is_local()), [false, true]);
     for password in ["", "password of ops"] {

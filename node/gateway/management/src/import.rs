@@ -36,7 +36,8 @@ pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Val
     let lists =
         if only.is_some() { VHOST_LISTS.to_vec() } else { [CLUSTER_LISTS, VHOST_LISTS].concat() };
     let may_skip = call.query_flag(SKIP_FLAG);
-    let (body, skipped) = without_links(body);
+    let (mut body, skipped) = without_links(body);
+    doubt_users(&mut body);
     if let Some(first) = skipped.first().filter(|_| !may_skip) {
         let [list, name, kind] =
             ["list", "name", "skipped"].map(|it| first[it].as_str().unwrap_or_default());
@@ -66,6 +67,15 @@ pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Val
     } else {
         ApiResponse::NoContent
     })
+}
+
+/// Older releases of Kontiki export neither passwords nor origins, so their users may be local.
+fn doubt_users(body: &mut Value) {
+    let is_own = body["product_name"] == "Kontiki";
+    let users = body.get_mut("users").and_then(Value::as_array_mut).filter(|_| is_own);
+    for user in users.into_iter().flatten().filter_map(Value::as_object_mut) {
+        user.entry("origin").or_insert_with(|| "unknown".into());
+    }
 }
 
 /// Returns the definitions without shovels and federation, and a description of each removed item.

@@ -24,13 +24,11 @@ pub(crate) fn list(call: &RequestContext) -> Result<Vec<Value>> {
     Ok(all(call)?.iter().map(|user| to_json(user)).collect())
 }
 
-/// Lists the users for an export. It has no passwords, so it states which users are local.
+/// Lists the users for an export. It has no passwords, so it states their origins.
 pub(crate) fn definitions(call: &RequestContext) -> Result<Vec<Value>> {
     let definition = |user: &Arc<User>| {
         let mut json = to_json(user);
-        if user.is_local() {
-            json["local"] = true.into();
-        }
+        json["origin"] = user.origin.map(Origin::name).into();
         json
     };
     Ok(all(call)?.iter().map(definition).collect())
@@ -96,9 +94,10 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
             return Err(error.into());
         }
     }
-    let is_marked = fields::flag(body, "local", false)?
+    let is_local = body["origin"] == "local";
+    let is_marked = (is_local || body["origin"] == "unknown" && existing.is_none())
         && password.is_empty()
-        && session.has_feature_level(FeatureLevel::LOCAL_USERS);
+        && existing.as_ref().is_none_or(|user| user.password.is_none());
     // A user gets its roles only once it is local. Until then, a token would get them too.
     let defers_roles = is_marked || !hash.is_empty();
     let mut change = UserChange { name: name.clone(), ..UserChange::default() };
@@ -112,8 +111,10 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
     }
     if !hash.is_empty() {
         session.import_password(name, hash).await?;
-    } else if is_marked {
+    } else if is_marked && is_local && session.has_feature_level(FeatureLevel::LOCAL_USERS) {
         session.set_user_origin(name, Origin::Local).await?;
+    } else if is_marked && can_have_password(&name) {
+        session.doubt_user(name).await?;
     }
     if existing.is_some() || change.roles.is_some() {
         session.alter_user(change).await?;

@@ -127,6 +127,18 @@ impl Authenticator {
         self.propose_change(Command::AlterUser(alter)).await
     }
 
+    /// Makes the origin of a user without a password unknown, at any feature level.
+    ///
+    /// # Errors
+    /// The user does not exist, or the catalog is unavailable.
+    #[boxed]
+    pub async fn doubt_user(&self, name: String) -> Result<(), Error> {
+        let origin = self.node().supports(FeatureLevel::LOCAL_USERS).then_some(Origin::Unknown);
+        let password = origin.is_none().then(Password::placeholder);
+        let alter = AlterUser { name, password, origin, ..AlterUser::default() };
+        self.propose_change(Command::AlterUser(alter)).await
+    }
+
     /// Sets a user's password from a RabbitMQ password hash.
     ///
     /// # Errors

@@ -12,6 +12,8 @@ pub(crate) const UNKNOWN_ROLES: &str = "(unknown roles)";
 /// Such a role for a token with the name of a local user. It withholds that user's permissions in
 /// virtual hosts.
 pub(crate) const OTHER_USER: &str = "(other user)";
+/// Marks the owner of a feed as a token, whose name may later be that of a local user.
+pub(crate) const TOKEN: &str = "(token)";
 /// The prefix of a role whose deny rules apply, but which grants nothing.
 pub(crate) const DENY_ONLY: &str = "(deny only) ";
 

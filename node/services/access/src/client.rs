@@ -9,7 +9,7 @@ use kontiki_state::catalog::access::{Kind, ResourceNames, Right, Rights, Rule, R
 
 use crate::Usage;
 use crate::authenticator::{Authenticator, Login};
-use crate::claims::OTHER_USER;
+use crate::claims::{OTHER_USER, TOKEN};
 use crate::credential::Credential;
 use crate::grants::Grants;
 
@@ -102,13 +102,15 @@ impl Client {
         &self.identity.roles
     }
 
-    /// Returns those of the client's effective roles that its token grants, and a marker if the
-    /// token has the name of a local user.
+    /// Returns those of the client's effective roles that its token grants, and a marker if it has a
+    /// token.
     #[must_use]
     pub fn token_roles(&self) -> Vec<String> {
         let Identity { roles, token_roles, is_namesake, .. } = &*self.identity;
         let granted = roles.iter().filter(|role| *role != OTHER_USER && token_roles.contains(role));
-        granted.cloned().chain(is_namesake.then(|| OTHER_USER.to_owned())).collect()
+        let is_token = matches!(self.credential(), Some(Credential::Token { .. }));
+        let marker = if *is_namesake { OTHER_USER } else { TOKEN };
+        granted.cloned().chain(is_token.then(|| marker.to_owned())).collect()
     }
 
     /// Returns the time at which the user was created; `None` if the catalog does not define it.

@@ -260,3 +260,18 @@ async fn requests_to_the_issuer_use_its_proxy() {
     until(async || !node.broker.authenticator().key_failures().is_empty()).await;
     assert!(proxy.requests.lock().unwrap()[0].starts_with("CONNECT 127.0.0.1:"));
 }
+
+#[tokio::test]
+async fn the_feed_of_a_token_loses_the_roles_of_a_user_that_becomes_local() {
+    let issuer = Issuer::start(1).await;
+    let node = start(issuer.options(AccessOptions::default())).await;
+    node.create_user("ann", "", &["administrator"]).await;
+    let client = issuer.log_in(&node, 1, ann()).await.unwrap();
+    let (roles, created_ms) = (client.token_roles(), client.user_created_ms());
+    let owner = FeedOwner { user: "ann".into(), roles, created_ms };
+    for (origin, expected) in [(Origin::External, true), (Origin::Local, false)] {
+        node.session().set_user_origin("ann".into(), origin).await.unwrap();
+        let access = node.session().read_definitions(|it| Arc::clone(it.access())).await.unwrap();
+        assert_eq!(feed_may_read(&access, &owner, "pay"), expected);
+    }
+}

@@ -138,6 +138,13 @@ async fn an_exported_user_stays_local_without_its_password() {
     let exported = old.call(ROOT, "GET definitions", "").await.1;
     assert_eq!(new.call(ROOT, "POST definitions", &exported).await.0, 204);
     let users = &new.call(ROOT, "GET definitions", "").await.1["users"];
-    assert_eq!([&users[0]["local"], &users[1]["local"]], [&Value::Null, &json!(true)]);
+    assert_eq!([&users[0]["origin"], &users[1]["origin"]], ["external", "local"]);
     assert_eq!(users[1]["tags"], json!(["administrator"]));
+    for (product, name) in [("Kontiki", "own"), ("RabbitMQ", "rabbit")] {
+        let users = ["ann", name].map(|name| json!({ "name": name, "password_hash": "" }));
+        let older = json!({ "product_name": product, "users": users });
+        assert_eq!(new.call(ROOT, "POST definitions", older).await.0, 204);
+    }
+    let users = &new.call(ROOT, "GET definitions", "").await.1["users"];
+    assert_eq!([0, 2, 3].map(|at| &users[at]["origin"]), ["external", "unknown", "external"]);
 }

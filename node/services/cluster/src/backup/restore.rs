@@ -12,7 +12,7 @@ use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::access::Password;
-use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel};
+use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel, Origin};
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{
@@ -31,6 +31,17 @@ pub struct BackupContents {
     pub shard_count: u32,
     /// Feature level of the source cluster.
     pub feature_level: u32,
+}
+
+/// Returns the restored users that still need a placeholder password. If an interrupted call has
+/// finished the catalog, the backup's rows are gone, and every user in doubt gets one.
+fn unmarked_users(catalog: &Catalog) -> Vec<String> {
+    if catalog.is_restoring() {
+        return catalog.unmarked_local_users();
+    }
+    let users = catalog.access().users_after("").filter(|user| !user.is_local());
+    let in_doubt = users.filter(|user| catalog.with_origin(user).origin == Some(Origin::Unknown));
+    in_doubt.map(|user| user.name.clone()).collect()
 }
 
 impl Backups {
@@ -116,7 +127,7 @@ impl Backups {
         backup: BackupId,
         parts: BTreeMap<ShardId, u64>,
     ) -> Result<(), Error> {
-        let catalog_parts = self.check_parts(backup, &parts).await?;
+        let (catalog_parts, is_finished) = self.check_parts(backup, &parts).await?;
         let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
         let mut era = None;
         if self.node.supports(FeatureLevel::RESTORE_ERAS) && !mutant::is(Mutant::RestoreReusesIds) {
@@ -130,7 +141,8 @@ impl Backups {
             });
             era = Some(self.new_era(Era::at(self.node.time_ms()), ends));
         }
-        let unmarked = self.node.catalog.read(Catalog::unmarked_local_users);
+        let unmarked =
+            if is_finished { Vec::new() } else { self.node.catalog.read(unmarked_users) };
         self.propose_restore(
             ShardId::CATALOG,
             RestoreCommand::Finish { backup, parts: catalog_parts, era },
@@ -180,12 +192,13 @@ impl Backups {
         Ok(())
     }
 
-    /// Checks that every shard has this number of parts. Returns that of the catalog.
+    /// Checks that every shard has this number of parts. Returns that of the catalog, and whether
+    /// all shards have finished.
     pub(super) async fn check_parts(
         &self,
         backup: BackupId,
         parts: &BTreeMap<ShardId, u64>,
-    ) -> Result<u64, Error> {
+    ) -> Result<(u64, bool), Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         // `Begin` would start an ordinary restore on a shard that a standby has just added.
         let query = &match self.node.catalog.read(|it| it.restore_progress().cloned()) {
@@ -209,7 +222,7 @@ impl Backups {
         let checks = parts.iter().map(|(shard, parts)| async move {
             let done = self.propose_restore(*shard, query.clone()).await?;
             if done.parts == *parts {
-                return Ok(());
+                return Ok(done.finished);
             }
             let field = format!("part count of shard {shard}");
             Err(Error::invalid(
@@ -218,7 +231,7 @@ impl Backups {
                 &format!("{} (the number of parts received)", done.parts),
             ))
         });
-        try_join_all(checks).await?;
+        let is_finished = try_join_all(checks).await?.into_iter().all(|finished| finished);
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let is_complete = self.node.catalog.read(|catalog| {
             catalog.placements().all(|placement| parts.contains_key(&placement.shard))
@@ -230,7 +243,7 @@ impl Backups {
                 "all shards, including the catalog",
             ));
         };
-        Ok(catalog_parts)
+        Ok((catalog_parts, is_finished))
     }
 
     async fn queue_ends(&self, shard: ShardId, backup: BackupId) -> Result<QueueEnds, Error> {

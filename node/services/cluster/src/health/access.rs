@@ -52,7 +52,10 @@ fn users_in_doubt(catalog: &Catalog) -> Option<Problem> {
     let (effect, first) = if catalog.cluster()?.feature_level >= FeatureLevel::LOCAL_USERS {
         ("do not get their roles", "")
     } else {
-        ("may get their roles", "run `kontiki cluster raise-feature-level`, which withholds them; ")
+        (
+            "may or may not get their roles",
+            "run `kontiki cluster raise-feature-level`, which withholds them; ",
+        )
     };
     let text = format!(
         "a backup did not tell whether {count} of the users are local, and tokens with their \
