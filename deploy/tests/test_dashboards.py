@@ -88,6 +88,8 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """Its address."""
     folder = tmp_path_factory.mktemp("monitored")
     cluster, broken = DevCluster(folder), DevCluster(tmp_path_factory.mktemp("broken"))
+    # The clients exist to give every panel data, including those of failures.
+    cluster.checks_losses = False
     pages = cluster.addresses("http").split(",")
     jobs: list[Object] = [{"job_name": "kontiki", "static_configs": [{"targets": pages}]}]
     rules = []

@@ -99,6 +99,8 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 def cluster(folder: Path, store: str) -> Iterator[dict[str, str]]:
     """Runs one node, and returns the whole environment for commands."""
     with DevCluster(folder, nodes=1) as node:
+        # These tests are about backups, and have no readers that could miss records.
+        node.checks_losses = False
         yield {
             "KONTIKI_BOOTSTRAP": node.address("client"),
             "AWS_ENDPOINT_URL": f"http://{store}",
