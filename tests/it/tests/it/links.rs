@@ -155,7 +155,8 @@ async fn a_planned_switch_keeps_every_write_and_cannot_be_undone() {
     for _ in 0..2 {
         run(&standby, &format!("link promote {file} --planned"));
     }
-    run(&standby, &format!("queue release jobs {}", leased["receipt"].as_str().unwrap()));
+    let receipt = leased[0]["receipt"].as_str().unwrap();
+    run(&standby, &format!("queue release jobs {receipt} --failed"));
     assert!(run(&standby, "queue receive jobs --wait 10s").contains("work"));
     assert!(run(&standby, "grace show").contains("No grace period"));
     expect_error(&standby, &format!("link promote {file} --undo"), "taken over");
