@@ -1,6 +1,8 @@
 //! The stored state of individual queue messages, including those that are being moved to another
 //! queue.
 
+use std::num::NonZeroI64;
+
 use bytes::Bytes;
 use kontiki_storage::Error;
 use kontiki_storage::id::ShardId;
@@ -60,6 +62,10 @@ pub struct Message {
     /// `attempts_max`.
     #[cbor(n(12), with = "crate::codec::unset", has_nil)]
     pub interrupted: u16,
+    /// The message's own expiry time, or `i64::MAX`, if `expires_ms` is only a timer for the
+    /// queue's time to live. Messages behind [spared](super::Spared) ones need such a timer.
+    #[n(13)]
+    pub own_expires_ms: Option<NonZeroI64>,
 }
 
 /// The priority class (255 minus the priority) of messages without a priority. They are delivered
@@ -83,6 +89,7 @@ impl Message {
             ttl_after_delay: false,
             is_restored: false,
             interrupted: 0,
+            own_expires_ms: None,
         }
     }
 }

@@ -250,7 +250,7 @@ pub fn message_state(
         };
         return Ok(Some((message_state, mark.message)));
     }
-    let is_queued = offset >= state.cursor;
+    let is_queued = state.is_queued(offset);
     Ok(is_queued.then(|| (MessageState::Available, super::Message::plain())))
 }
 

@@ -326,7 +326,15 @@ impl MessageSearch {
                 continue;
             }
             let Some(entry) = self.row_ahead(queue, ctx, offset)? else {
+                let passed = queue.state.passed.filter(|_| !queue.state.is_queued(offset));
                 queue.state.cursor.0 += 1;
+                if let Some((_, to)) = passed {
+                    let rest = queue.state.cursor..self.end.min(Offset(to));
+                    let row = queue.scan_message_rows(ctx, rest.clone(), 1)?.pop();
+                    queue.state.cursor = row.map_or(rest.end, |(at, _)| at);
+                    self.skip_budget -= 1;
+                    continue;
+                }
                 let message = Message::plain();
                 return Ok(Some(Detached { offset, message, base: None }));
             };

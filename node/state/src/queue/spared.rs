@@ -1,14 +1,15 @@
 //! The messages that a queue held when a client's declaration put it under a policy.
 //!
 //! Nobody has consented to their loss, so they keep their earlier limits until they have left the
-//! queue. Later messages get a copy of the policy's time to live, and only they are counted and
-//! dropped for its length and size. A limit that is lowered afterwards applies to all messages.
+//! queue. The policy's limits count and remove only later messages. A limit that is lowered
+//! afterwards applies to all messages.
 
 use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
 
 use super::{QueueSettings, QueueState};
 use crate::accounting::subtract;
+use crate::settings::UNLIMITED;
 
 /// The spared messages of a queue, and their limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
@@ -26,13 +27,30 @@ pub struct Spared {
     pub(super) time_to_live_ms: i64,
     #[n(4)]
     pub(super) attempts_max: u32,
-    /// The offset from which a full queue looks for a message to drop. `None` if `length_max` and
-    /// `bytes_max` apply to all messages.
+    /// The offset from which a full queue looks for a later message to drop.
     #[n(5)]
-    pub(super) evict_from: Option<u64>,
+    pub(super) evict_from: u64,
     /// Whether `expires_ms` must not delete the queue.
     #[n(6)]
     pub keeps_queue: bool,
+    /// The limits that count only later messages.
+    #[n(7)]
+    exempt: Limits,
+}
+
+/// A selection among `length_max` and `bytes_max`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Limits {
+    #[n(0)]
+    pub length: bool,
+    #[n(1)]
+    pub bytes: bool,
+}
+
+impl Limits {
+    pub(super) fn any(self) -> bool {
+        self.length || self.bytes
+    }
 }
 
 /// A number of messages and their total size.
@@ -70,14 +88,20 @@ impl QueueSettings {
     pub fn is_stricter_than(&self, old: &Self) -> bool {
         is_lower(self.time_to_live_ms, old.time_to_live_ms)
             || is_fewer(self.attempts_max, old.attempts_max)
-            || self.evicts_more_than(old)
+            || self.evicts_more_than(old).any()
             || self.expires_sooner_than(old)
     }
 
-    fn evicts_more_than(&self, old: &Self) -> bool {
-        let is_lowered =
-            is_lower(self.length_max, old.length_max) || is_lower(self.bytes_max, old.bytes_max);
-        self.overflow.evicts() && self.is_limited() && (is_lowered || !old.overflow.evicts())
+    /// Returns the limits that can drop a message that `old` would keep.
+    fn evicts_more_than(&self, old: &Self) -> Limits {
+        let is_lowered = |new, old_limit| {
+            let old_limit = if old.overflow.evicts() { old_limit } else { UNLIMITED };
+            self.overflow.evicts() && is_lower(new, old_limit)
+        };
+        Limits {
+            length: is_lowered(self.length_max, old.length_max),
+            bytes: is_lowered(self.bytes_max, old.bytes_max),
+        }
     }
 
     fn expires_sooner_than(&self, old: &Self) -> bool {
@@ -91,14 +115,15 @@ impl QueueState {
         if new.is_adopted && !old.is_adopted {
             let (earlier, messages) = (self.spared, self.unsettled - self.moving());
             let evicts =
-                new.evicts_more_than(old) || earlier.is_some_and(|it| it.evict_from.is_some());
+                new.evicts_more_than(old).any() || earlier.is_some_and(|it| it.exempt.any());
             let spared = Spared {
                 end: end.0,
                 stored: Share { messages, bytes: self.bytes },
                 leased: Share { messages: self.leased, bytes: self.leased_bytes },
                 time_to_live_ms: earlier.map_or(old.time_to_live_ms, |it| it.time_to_live_ms),
                 attempts_max: earlier.map_or(old.attempts_max, |it| it.attempts_max),
-                evict_from: evicts.then_some(end.0),
+                evict_from: end.0,
+                exempt: Limits { length: evicts, bytes: evicts },
                 keeps_queue: new.expires_sooner_than(old)
                     || earlier.is_some_and(|it| it.keeps_queue),
             };
@@ -112,7 +137,9 @@ impl QueueState {
             if is_fewer(attempts, old.attempts_max) || is_fewer(spared.attempts_max, attempts) {
                 spared.attempts_max = attempts;
             }
-            spared.evict_from.take_if(|_| new.evicts_more_than(old));
+            let lowered = new.evicts_more_than(old);
+            spared.exempt.length &= !lowered.length;
+            spared.exempt.bytes &= !lowered.bytes;
             spared.keeps_queue &= !new.expires_sooner_than(old);
         }
     }
@@ -127,8 +154,26 @@ impl QueueState {
         self.spared.as_mut().filter(|it| offset.0 < it.end)
     }
 
-    /// Returns the spared messages, if they do not count toward `length_max` and `bytes_max`.
-    pub(super) fn uncounted(&self, settings: &QueueSettings) -> Option<&Spared> {
-        self.spared.as_ref().filter(|it| it.evict_from.is_some() && settings.overflow.evicts())
+    /// Returns the limits that neither count nor drop spared messages.
+    pub(super) fn exempt_limits(&self, settings: &QueueSettings) -> Limits {
+        let spared = self.spared.as_ref().filter(|_| settings.overflow.evicts());
+        spared.map(|it| it.exempt).unwrap_or_default()
+    }
+
+    /// Whether a message is still to be delivered, if it has neither a row nor a delivery.
+    pub(super) fn is_queued(&self, offset: Offset) -> bool {
+        offset >= self.cursor
+            && !self.passed.is_some_and(|(from, to)| (from..to).contains(&offset.0))
+    }
+
+    /// Adds a later message to the [`passed`](Self::passed) range, if it is the next one. The
+    /// message must have a row or a delivery, unless it is leaving the queue.
+    pub(super) fn pass(&mut self, offset: Offset) {
+        if self.spared.as_ref().is_none_or(|it| offset.0 < it.end) {
+            return;
+        }
+        let ahead = self.passed.filter(|(_, to)| *to > self.cursor.0);
+        let (from, to) = ahead.unwrap_or((offset.0, offset.0));
+        self.passed = Some((from, to + u64::from(offset.0 == to)));
     }
 }

@@ -159,6 +159,11 @@ pub struct QueueState {
     /// [`RESTORED_LEASES`](FeatureLevel::RESTORED_LEASES).
     #[cbor(n(40), with = "crate::codec::unset", has_nil)]
     pub interrupted_below: u64,
+    /// A range of offsets, without its end, in which a message without a row or a delivery is
+    /// settled, as it is below the cursor. The cursor cannot pass [`spared`](Self::spared) messages,
+    /// so each message that is dropped behind them would otherwise leave a row.
+    #[n(41)]
+    pub passed: Option<(u64, u64)>,
 }
 
 /// The effects of a grace period on a queue.

@@ -182,6 +182,7 @@ mod tests {
             ttl_after_delay: false,
             is_restored: false,
             interrupted: 0,
+            own_expires_ms: None,
         };
         OutboxRow { offset: Offset(7), transfer, message, since_ms: 9_000 }
     }

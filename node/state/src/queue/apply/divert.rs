@@ -50,7 +50,7 @@ pub(super) fn detach_unleased(
         Some(row) => update.detach(offset, &row).map(Some),
         None => {
             let is_queued =
-                (update.queue.state.cursor..update.partition.log_end_offset).contains(&offset);
+                offset < update.partition.log_end_offset && update.queue.state.is_queued(offset);
             Ok(is_queued.then(|| Detached { offset, message: Message::plain(), base: None }))
         }
     }

@@ -1,6 +1,7 @@
 //! Validates and stores messages that are sent or transferred to a queue.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroI64;
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -434,13 +435,16 @@ fn message_row(update: &QueueUpdate<'_>, own: &Attributes) -> Option<MessageRow>
         && due_ms.is_some()
         && !settings.fifo;
     let start_ms = due_ms.filter(|_| ttl_after_delay).map_or(0, |due_ms| due_ms - now_ms);
-    let copied_ms = Some(settings.time_to_live_ms)
-        .filter(|ttl_ms| *ttl_ms != UNLIMITED && *ttl_ms != update.time_to_live_ms());
-    let ttl_ms = own.time_to_live_ms.into_iter().chain(copied_ms.map(|it| start_ms + it)).min();
-    let immediate = ttl_ms == Some(start_ms) && level >= FeatureLevel::SQS_AMQP;
-    let ttl_ms = if immediate { Some(start_ms + lifetime_ms(0)) } else { ttl_ms };
+    let immediate = own.time_to_live_ms == Some(start_ms) && level >= FeatureLevel::SQS_AMQP;
+    let ttl_ms = if immediate { Some(start_ms + lifetime_ms(0)) } else { own.time_to_live_ms };
     let expires_in = ttl_ms.map(|time| now_ms.saturating_add(time));
     let mut expires_ms = own.expires_at_ms.into_iter().chain(expires_in).min();
+    let mut own_expires_ms = None;
+    if let Some(timer_ms) = update.ttl_timer_ms().filter(|_| !ttl_after_delay)
+        && expires_ms.is_none_or(|own_ms| timer_ms < own_ms)
+    {
+        own_expires_ms = NonZeroI64::new(expires_ms.replace(timer_ms).unwrap_or(i64::MAX));
+    }
     let in_order = settings.fifo || (due_ms.is_none() && class == LAST_CLASS);
     if in_order && group.is_none() && expires_ms.is_none() && !own.is_restored {
         return None;
@@ -460,6 +464,7 @@ fn message_row(update: &QueueUpdate<'_>, own: &Attributes) -> Option<MessageRow>
             class,
             group,
             expires_ms,
+            own_expires_ms,
             immediate,
             ttl_after_delay,
             is_restored: own.is_restored,

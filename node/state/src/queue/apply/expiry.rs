@@ -50,23 +50,35 @@ struct AgeLimit {
 }
 
 impl QueueUpdate<'_> {
-    /// Returns the time to live that applies to all messages. While some are
-    /// [spared](crate::queue::Spared), the others have a copy of the setting.
-    pub(super) fn time_to_live_ms(&self) -> i64 {
-        let spared = self.queue.state.spared.as_ref();
+    /// Returns the queue's time to live for the message at `offset`, which may be [`Spared`].
+    fn time_to_live_ms(&self, offset: Offset) -> i64 {
+        let spared = self.queue.state.spared.as_ref().filter(|it| offset.0 < it.end);
         spared.map_or(self.settings.time_to_live_ms, |it| it.time_to_live_ms)
+    }
+
+    /// Returns the time to live for the search from the oldest message.
+    fn oldest_ttl_ms(&self) -> i64 {
+        self.time_to_live_ms(Offset(0))
+    }
+
+    /// Returns when the queue's time to live ends for a new message, if spared messages keep the
+    /// search from reaching it by then.
+    pub(super) fn ttl_timer_ms(&self) -> Option<i64> {
+        let ttl_ms = self.settings.time_to_live_ms;
+        (ttl_ms != UNLIMITED && ttl_ms != self.oldest_ttl_ms())
+            .then(|| self.ctx.stamp.time_ms.saturating_add(lifetime_ms(ttl_ms)))
     }
 
     /// Whether a message or its queue has a time to live of 0.
     pub(super) fn is_immediate(&self, next: &Detached) -> bool {
-        next.message.immediate || self.time_to_live_ms() == 0
+        next.message.immediate || self.time_to_live_ms(next.offset) == 0
     }
 
     /// Whether a message with a time to live of 0 found no consumer when it was stored. A delayed
     /// message looks for one only when it is due.
     pub(super) fn found_no_consumer(&self, offset: Offset, message: &Message) -> bool {
         offset.0 < self.queue.state.consumers.unattended_to
-            && (message.immediate || self.time_to_live_ms() == 0)
+            && (message.immediate || self.time_to_live_ms(offset) == 0)
             && !message.ttl_after_delay
     }
 
@@ -88,7 +100,7 @@ impl QueueUpdate<'_> {
         stored_ms: Option<i64>,
     ) -> Result<Option<ExpiryCause>, Error> {
         let (retention_ms, ttl_ms) =
-            (self.settings.retention_ms, lifetime_ms(self.time_to_live_ms()));
+            (self.settings.retention_ms, lifetime_ms(self.time_to_live_ms(next.offset)));
         let own = next.message.expires_ms;
         if retention_ms == UNLIMITED && ttl_ms == UNLIMITED && own.is_none() {
             return Ok(None);
@@ -120,6 +132,10 @@ impl QueueUpdate<'_> {
         let after = |span_ms| (span_ms != UNLIMITED).then(|| stored_ms.saturating_add(span_ms));
         let retention_end = after(retention_ms).map(|at| (at, ExpiryCause::Retention));
         let queue_ttl_end = after(ttl_ms).filter(|_| !next.message.ttl_after_delay);
+        if let Some(own_ms) = next.message.own_expires_ms {
+            let own_ms = Some(own_ms.get()).filter(|it| *it != i64::MAX);
+            next.message.expires_ms = queue_ttl_end.into_iter().chain(own_ms).min();
+        }
         let ttl_end = queue_ttl_end.into_iter().chain(next.message.expires_ms).min();
         let ttl_end = ttl_end.map(|at| (at, ExpiryCause::TimeToLive));
         let first = retention_end.into_iter().chain(ttl_end).min_by_key(|(at, _)| *at);
@@ -129,7 +145,7 @@ impl QueueUpdate<'_> {
     /// Starts the queue's time to live for a message whose delay has just ended, and returns its
     /// row. A later call for the same message does not postpone its expiry.
     pub(super) fn start_ttl(&mut self, offset: Offset, mut row: MessageRow) -> MessageRow {
-        let ttl_ms = lifetime_ms(self.time_to_live_ms());
+        let ttl_ms = lifetime_ms(self.time_to_live_ms(offset));
         if row.message.ttl_after_delay && ttl_ms != UNLIMITED {
             search::remove_row(self.queue, &mut self.ctx, offset, &row);
             let at = self.ctx.stamp.time_ms.saturating_add(ttl_ms);
@@ -143,7 +159,7 @@ impl QueueUpdate<'_> {
     /// skips leased messages, so this one might otherwise never expire. The same holds for the
     /// search for messages to drop behind spared ones.
     pub(super) fn rewind_expiry_scan(&mut self, next: &Detached) {
-        if let Some(Spared { end, evict_from: Some(from), .. }) = &mut self.queue.state.spared
+        if let Some(Spared { end, evict_from: from, .. }) = &mut self.queue.state.spared
             && next.offset.0 >= *end
         {
             *from = next.offset.0.min(*from);
@@ -163,7 +179,7 @@ impl QueueUpdate<'_> {
         }
     }
 
-    /// Clears a message's expiry time if an older release merely copied it from the queue's time to
+    /// Clears or moves a message's expiry time if it was merely copied from the queue's time to
     /// live. Returns `true` if the message has not expired under the current settings.
     pub(super) fn clear_copied_ttl(
         &mut self,
@@ -171,7 +187,8 @@ impl QueueUpdate<'_> {
         row: &MessageRow,
     ) -> Result<bool, Error> {
         let mut next = Detached { offset, message: row.message, base: None };
-        if self.queue.state.copied_ttl.is_none() || self.expiry_cause(&mut next, None)?.is_some() {
+        let is_copy = self.queue.state.copied_ttl.is_some() || row.message.own_expires_ms.is_some();
+        if !is_copy || self.expiry_cause(&mut next, None)?.is_some() {
             return Ok(false);
         }
         search::remove_row(self.queue, &mut self.ctx, offset, row);
@@ -185,7 +202,7 @@ impl QueueUpdate<'_> {
         [
             AgeLimit {
                 cause: ExpiryCause::TimeToLive,
-                span_ms: lifetime_ms(self.time_to_live_ms()),
+                span_ms: lifetime_ms(self.oldest_ttl_ms()),
                 expired_to: state.expired_to,
             },
             AgeLimit {
@@ -221,7 +238,7 @@ fn remove(update: &mut QueueUpdate<'_>, left: &mut u32, limit: AgeLimit) -> Resu
         ExpiryCause::Retention => RemovalCause::Retention,
         ExpiryCause::TimeToLive => RemovalCause::TimeToLive,
     };
-    let is_zero_ttl = limit.cause == ExpiryCause::TimeToLive && update.time_to_live_ms() == 0;
+    let is_zero_ttl = limit.cause == ExpiryCause::TimeToLive && update.oldest_ttl_ms() == 0;
     let unattended_to = if is_zero_ttl { update.queue.state.consumers.unattended_to } else { 0 };
     while *left > 0 {
         let mut to = from;

@@ -103,6 +103,7 @@ pub(super) fn review(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(),
         if row.location != Location::Held {
             if !delivers
                 && update.is_renewed(&next)
+                && update.expiry_cause(&mut next, None)?.is_some()
                 && let Some(next) = divert::detach_unleased(update, offset)?
             {
                 update.expire(next)?;

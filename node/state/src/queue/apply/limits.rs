@@ -25,7 +25,7 @@ use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::queue::machine::Machine;
 use crate::queue::search::Detached;
-use crate::queue::spared::Share;
+use crate::queue::spared::{Limits, Share};
 use crate::queue::{Demand, LengthCounted, LimitScope, QueueSettings, QueueState, Reply};
 use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 
@@ -61,9 +61,14 @@ impl Usage {
             Share { messages: state.unsettled - state.moving(), bytes: state.bytes },
             Share { messages: state.leased, bytes: state.leased_bytes },
         );
-        if let Some(spared) = state.uncounted(settings).map(|it| counted(it.stored, it.leased)) {
-            usage.messages = accounting::subtract(usage.messages, spared.messages);
-            usage.bytes = accounting::subtract(usage.bytes, spared.bytes);
+        if let Some(spared) = state.spared.as_ref().map(|it| counted(it.stored, it.leased)) {
+            let exempt = state.exempt_limits(settings);
+            if exempt.length {
+                usage.messages = accounting::subtract(usage.messages, spared.messages);
+            }
+            if exempt.bytes {
+                usage.bytes = accounting::subtract(usage.bytes, spared.bytes);
+            }
         }
         usage
     }
@@ -71,6 +76,14 @@ impl Usage {
     /// Returns this usage with one more message of `size` bytes.
     fn plus(self, size: u64) -> Self {
         Self { messages: self.messages + 1, bytes: self.bytes + size }
+    }
+
+    /// Returns the limits that this usage exceeds, ignoring `bytes_max` unless `checks_bytes`.
+    fn exceeded(self, update: &QueueUpdate<'_>, checks_bytes: bool) -> Limits {
+        Limits {
+            length: self.is_too_long(update),
+            bytes: checks_bytes && self.is_too_large(update),
+        }
     }
 
     fn is_too_long(self, update: &QueueUpdate<'_>) -> bool {
@@ -258,10 +271,7 @@ impl Admission {
         // Dropping cannot free enough space for a message that exceeds the limit by itself.
         let can_fit = !exceeds(incoming.size, update.settings.bytes_max);
         let size = incoming.size * if mutant::is(Mutant::QueueLimitDropsTooMany) { 2 } else { 1 };
-        self.drop_while(update, |update| {
-            let usage = Usage::of(update).plus(size);
-            usage.is_too_long(update) || can_fit && usage.is_too_large(update)
-        })
+        self.drop_while(update, |update| Usage::of(update).plus(size).exceeded(update, can_fit))
     }
 
     /// Drops messages until the queue is within its limits again. Called after adding a message,
@@ -271,37 +281,40 @@ impl Admission {
             recheck_later(update);
             return Ok(());
         }
-        self.drop_while(update, |update| {
-            let usage = Usage::of(update);
-            usage.is_too_long(update) || is_ready_scope(update) && usage.is_too_large(update)
-        })
+        self.drop_while(update, |update| Usage::of(update).exceeded(update, is_ready_scope(update)))
     }
 
     fn drop_while(
         &mut self,
         update: &mut QueueUpdate<'_>,
-        is_full: impl Fn(&QueueUpdate<'_>) -> bool,
+        exceeded: impl Fn(&QueueUpdate<'_>) -> Limits,
     ) -> Result<(), Error> {
-        if drop_while(update, &mut self.finder, &mut self.dropped_left, is_full)? {
+        if drop_while(update, &mut self.finder, &mut self.dropped_left, exceeded)? {
             update.queue.state.wake_at(update.ctx.stamp.time_ms);
         }
         Ok(())
     }
 }
 
-/// Drops or dead-letters messages from the head of the queue while `is_full` holds. Returns true if
-/// it stopped early because `left` reached 0.
+/// Drops or dead-letters messages from the head of the queue while it exceeds a limit. Returns true
+/// if it stopped early because `left` reached 0.
 fn drop_while(
     update: &mut QueueUpdate<'_>,
     finder: &mut EvictionFinder,
     left: &mut u32,
-    is_full: impl Fn(&QueueUpdate<'_>) -> bool,
+    exceeded: impl Fn(&QueueUpdate<'_>) -> Limits,
 ) -> Result<bool, Error> {
-    while update.settings.overflow.evicts() && is_full(update) {
+    while update.settings.overflow.evicts() {
+        let limits = exceeded(update);
+        if !limits.any() {
+            break;
+        }
         if *left == 0 {
             return Ok(true);
         }
-        let Some(next) = finder.next_exact(update)? else { return Ok(finder.is_incomplete()) };
+        let Some(next) = finder.next_exact(update, limits)? else {
+            return Ok(finder.is_incomplete());
+        };
         update.evict(next)?;
         *left -= 1;
     }
@@ -317,13 +330,16 @@ fn is_deferred(update: &QueueUpdate<'_>) -> bool {
 
 /// Whether the queue already exceeds its limits and must drop messages.
 fn has_excess(update: &QueueUpdate<'_>) -> bool {
+    update.settings.overflow.evicts() && excess(update).any()
+}
+
+fn excess(update: &QueueUpdate<'_>) -> Limits {
     let (usage, state) = (Usage::of(update), &update.queue.state);
     // Never drop a queue's only message for its size: a message moved from another queue is allowed
     // to exceed `bytes_max`.
     let keeps_last =
         !is_ready_scope(update) && state.unsettled - state.moving() - state.leased <= 1;
-    update.settings.overflow.evicts()
-        && (usage.is_too_long(update) || usage.is_too_large(update) && !keeps_last)
+    usage.exceeded(update, !keeps_last)
 }
 
 fn recheck_later(update: &mut QueueUpdate<'_>) {
@@ -344,7 +360,7 @@ pub(super) fn trim(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<Optio
         return Ok(Some(now_ms.saturating_add(RECHECK_MS)));
     }
     let mut finder = EvictionFinder::of(update);
-    Ok(drop_while(update, &mut finder, left, has_excess)?.then_some(now_ms))
+    Ok(drop_while(update, &mut finder, left, excess)?.then_some(now_ms))
 }
 
 /// Drops messages from an overfull queue with `limit_scope=ready`. Only ready messages count toward

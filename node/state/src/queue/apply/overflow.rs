@@ -21,6 +21,7 @@ use crate::mutant::{self, Mutant};
 use crate::queue::machine::Machine;
 use crate::queue::message::{LAST_CLASS, Location, MessageRow};
 use crate::queue::search::{self, Detached, MessageSearch};
+use crate::queue::spared::Limits;
 use crate::queue::{LengthCounted, Overflow, QueueSettings, QueueState, Transfer};
 use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 
@@ -247,10 +248,13 @@ impl EvictionFinder {
     pub(super) fn next_exact(
         &mut self,
         update: &mut QueueUpdate<'_>,
+        exceeded: Limits,
     ) -> Result<Option<Detached>, Error> {
         self.rows_left = SKIP_BUDGET;
         self.search.set_skip_budget(SKIP_BUDGET);
-        if update.queue.state.uncounted(&update.settings).is_some() {
+        self.is_behind = false;
+        let exempt = update.queue.state.exempt_limits(&update.settings);
+        if exceeded.length && exempt.length || exceeded.bytes && exempt.bytes {
             return self.after_spared(update);
         }
         let waiting =
@@ -270,15 +274,25 @@ impl EvictionFinder {
     /// Takes the oldest unleased message that is not [spared](crate::queue::Spared) out of the
     /// queue, whatever its priority.
     fn after_spared(&mut self, update: &mut QueueUpdate<'_>) -> Result<Option<Detached>, Error> {
-        self.is_behind = false;
         for _ in 0..SKIP_BUDGET {
-            let from = update.queue.state.spared.as_mut().and_then(|it| it.evict_from.as_mut());
+            let from = update.queue.state.spared.as_mut().map(|it| &mut it.evict_from);
             let Some(from) = from.filter(|from| **from < update.partition.log_end_offset.0) else {
                 return Ok(None);
             };
             let offset = Offset(std::mem::replace(from, *from + 1));
-            if let Some(next) = divert::detach_unleased(update, offset)? {
-                return Ok(Some(next));
+            self.search.invalidate_ahead(update.queue, offset);
+            let row = search::read_row(&mut update.ctx, offset)?;
+            // Held messages count toward no limit.
+            let is_held = row.is_some_and(|it| it.location == Location::Held);
+            let next = if is_held { None } else { divert::detach_unleased(update, offset)? };
+            update.queue.state.pass(offset);
+            if next.is_some() {
+                return Ok(next);
+            }
+            if let Some(row) = row.filter(|it| it.location == Location::Settled)
+                && !update.queue.state.is_queued(offset)
+            {
+                search::remove_row(update.queue, &mut update.ctx, offset, &row);
             }
         }
         self.is_behind = true;

@@ -45,7 +45,8 @@ impl QueueUpdate<'_> {
         }
         self.settle_in_batch(next.base.unwrap_or(offset), 1)?;
         self.queue.state.unsettled -= 1;
-        if offset >= self.queue.state.cursor {
+        self.queue.state.pass(offset);
+        if self.queue.state.is_queued(offset) {
             let row = MessageRow { message: Message::plain(), location: Location::Settled };
             search::insert_row(self.queue, &mut self.ctx, offset, &row);
         }

@@ -25,7 +25,7 @@ fn in_group(group: u64) -> Attributes {
 
 impl Fixture {
     /// Restores the queue after its messages have expired.
-    fn restored_late(&mut self, reload: bool) -> Self {
+    pub(super) fn restored_late(&mut self, reload: bool) -> Self {
         let mut new = Shard::new(1);
         new.stamp.time_ms = self.now() + 2 * AGE_MS;
         let grace_until_ms = Some(new.stamp.time_ms + GRACE_MS);
