@@ -119,7 +119,8 @@ pub(crate) fn run(
     if planner.problems.is_empty() {
         planner.prune(deleted.into_iter().map(|one| (None, one)).collect(), &wanted);
         let Planner { changes, owner, catalog, .. } = &mut planner;
-        for (title, reason) in pruning::describe_kept(changes, &kept, owner.as_ref(), catalog) {
+        let refusals = pruning::describe_kept(changes, &kept, owner.as_ref(), prune, catalog);
+        for (title, reason) in refusals {
             planner.refuse(None, &format!("cannot delete {title}"), invalid(reason));
         }
     }

@@ -110,6 +110,7 @@ pub(crate) fn describe_kept(
     changes: &mut [Change],
     kept: &[Definition],
     owner: Option<&Owner>,
+    prune: Option<&Scope>,
     catalog: &Catalog,
 ) -> Vec<(String, String)> {
     let (mut dependents, mut alike) = (BTreeMap::new(), BTreeMap::new());
@@ -132,7 +133,7 @@ pub(crate) fn describe_kept(
                 let needing = one.title();
                 let reason = format!("{needing} of the owner {name:?} needs it: delete that first");
                 refusals.push((title, reason));
-            } else if is_own && one.host_title().as_ref() == Some(&title) {
+            } else if !is_pruned(one, prune) && one.host_title().as_ref() == Some(&title) {
                 let reason = format!("it contains {}, which is outside --kind", one.title());
                 refusals
                     .push((title, reason + ": prune that kind too, or define the virtual host"));

@@ -12,7 +12,7 @@ use kontiki_shards::filters;
 use kontiki_state::catalog::access::{Access, Kind, READER, Right, RuleSubject, WRITER};
 use kontiki_state::catalog::{Catalog, Component};
 
-use crate::grants::Grants;
+use crate::grants::{Grants, feed_topics, is_feed_owner_active};
 use crate::inheritance::{Inheritance, InheritanceCache, reachable};
 
 /// Maximum number of routes that are compared, and of results.
@@ -167,20 +167,16 @@ fn routes(catalog: &Catalog, objects: &BTreeSet<Object>) -> BTreeSet<(Object, Ob
     let of_kind = |kind| objects.iter().filter(move |it| it.0 == kind);
     for row in catalog.subscriptions_after("") {
         let Some(feed) = &row.feed else { continue };
+        if feed.owner.as_ref().is_some_and(|it| !is_feed_owner_active(catalog.access(), it)) {
+            continue;
+        }
+        let readable = feed.owner.as_ref().map(|it| feed_topics(catalog.access(), it));
+        let may_read = |name: &str| readable.as_ref().is_none_or(|it| it(name));
         if feed.is_exact || !row.pattern.contains(['*', '#', '>']) {
             let topic = objects.get(&(Kind::Topic, row.pattern.as_str().into()));
-            add(topic.as_slice(), &feed.queue);
+            add(topic.filter(|it| may_read(&it.1)).as_slice(), &feed.queue);
         } else if let Ok(pattern) = Pattern::compile(&row.pattern, filters::syntax(row.syntax)) {
-            // A feed copies only from the topics that its owner may read.
-            let owner = feed.owner.as_ref().map(|owner| {
-                let stored = catalog.access().user(&owner.user).map(|it| &it.roles[..]);
-                let roles = [stored.unwrap_or_default(), &owner.roles].concat();
-                Grants::of(catalog.access(), &owner.user, &roles)
-            });
-            let is_copied = |(_, name): &&Object| {
-                pattern.matches(name)
-                    && owner.as_ref().is_none_or(|it| it.allow(Right::Read, Kind::Topic, name))
-            };
+            let is_copied = |(_, name): &&Object| pattern.matches(name) && may_read(name);
             add(&of_kind(Kind::Topic).filter(is_copied).collect::<Vec<_>>(), &feed.queue);
         }
     }

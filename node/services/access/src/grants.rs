@@ -57,15 +57,29 @@ pub fn readable_subjects(access: &Access, user: &str, roles: &[String]) -> NameF
 /// Whether the owner of a feed may read a topic.
 #[must_use]
 pub fn feed_may_read(access: &Access, owner: &FeedOwner, topic: &str) -> bool {
+    feed_topics(access, owner)(topic)
+}
+
+/// Whether the owner of a feed is neither deleted nor disabled. Otherwise the feed copies nothing.
+#[must_use]
+pub fn is_feed_owner_active(access: &Access, owner: &FeedOwner) -> bool {
+    let stored = access.user(&owner.user);
+    let is_deleted =
+        owner.created_ms.is_some() && owner.created_ms != stored.map(|it| it.created_ms);
+    !is_deleted && stored.is_none_or(|it| !it.disabled)
+}
+
+/// Returns [`feed_may_read`] for many topics.
+pub(crate) fn feed_topics(access: &Access, owner: &FeedOwner) -> impl Fn(&str) -> bool {
     let user = access.user(&owner.user);
-    let may_read = |more: &[String]| {
-        let roles = [&owner.roles[..], more].concat();
-        Grants::of(access, &owner.user, &roles).allow(Right::Read, Kind::Topic, topic)
-    };
+    let with =
+        |more: &[String]| Grants::of(access, &owner.user, &[&owner.roles[..], more].concat());
     // A token gains nothing from a local user of its name. Only tokens give an owner roles.
     let may_be_token = owner.created_ms.is_none() || !owner.roles.is_empty();
     let is_other = may_be_token && user.is_some_and(|user| user.is_local());
-    may_read(user.map_or(&[], |user| &user.roles)) && (!is_other || may_read(&[OTHER_USER.into()]))
+    let own = with(user.map_or(&[], |user| &user.roles));
+    let other = is_other.then(|| with(&[OTHER_USER.into()]));
+    move |topic| other.iter().chain([&own]).all(|it| it.allow(Right::Read, Kind::Topic, topic))
 }
 
 /// Whether the denials for `role` apply to a client with these roles.

@@ -65,7 +65,9 @@ pub use self::authenticator::{AuthenticatedClient, Authenticator, Credentials};
 pub use self::client::{Client, Principal};
 pub use self::explain::{Basis, Decision, UserAccess};
 pub use self::exposure::{Exposure, Opening};
-pub use self::grants::{feed_may_read, may_have_role, readable_subjects, readable_topics};
+pub use self::grants::{
+    feed_may_read, is_feed_owner_active, may_have_role, readable_subjects, readable_topics,
+};
 pub use self::kafka_admin::{ANONYMOUS, SaltedPassword, ScramChange, ScramUser};
 pub use self::options::{IssuerOptions, Options};
 pub use self::password::{is_rabbitmq_hash_of, parse_imported, rabbitmq_hash};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_broker::access::{Kind as Resource, Right};
+use kontiki_broker::access::{Kind as Resource, Right, UserChange};
 
 use super::sequences::draw;
 use super::*;
@@ -231,12 +231,42 @@ async fn a_deny_rule_is_deleted_after_its_data_which_is_then_not_opened() {
 
 #[tokio::test(start_paused = true)]
 async fn a_kind_bounds_the_deletion_of_a_virtual_host() {
-    let session = start().await;
-    let text = "[[parameter]]; kind = 'vhost'; vhost = 'a'; value = '{}'
-        [[queue]]; name = 'vhost:a:q'";
-    deploy(&session, &file(text), None).await;
-    let scope = Scope { kinds: vec!["parameter".to_owned()], prefix: String::new() };
-    assert!(refusal(&session, &file(""), Some(&scope)).await.contains("outside --kind"));
+    let host = "[[parameter]]; kind = 'vhost'; vhost = 'a'; value = '{}'\n";
+    let queue = "queue = [{ name = 'vhost:a:q' }]\n";
+    let scope = |kinds: &[&str]| Scope {
+        kinds: kinds.iter().map(ToString::to_string).collect(),
+        prefix: String::new(),
+    };
+    for owned_queue in [queue, ""] {
+        let session = start().await;
+        deploy(&session, &file(&[owned_queue, host].concat()), None).await;
+        converge(&session, &texts(queue), None).await;
+        let message = refusal(&session, &file(""), Some(&scope(&["parameter"]))).await;
+        assert!(message.contains("outside --kind"), "{message}");
+        deploy(&session, &file(""), Some(&scope(&["parameter", "queue"]))).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_that_has_stopped_for_its_owner_opens_its_topics_when_it_loses_the_owner() {
+    let node = node().await;
+    let session = node.session();
+    let base = "[[topic]]; name = 'cards'; [[queue]]; name = 'log'
+        [[rule]]; who = 'ann'; allow = ['read']; kind = 'queue'; name = 'log'
+        [[rule]]; who = 'bob'; allow = ['read']; kind = 'topic'; name = 'cards'
+        [[feed]]; name = 'f'; pattern = '*'; queue = 'log'; ";
+    deploy(&session, &file(&[base, "owner.user = 'bob'"].concat()), None).await;
+    let ownerless = file(&[base, "no_owner = true"].concat());
+    let expected = "topic cards: its data reaches queue log, readable by user:ann".to_owned();
+    let opens = async || {
+        let plan = crate::plan(&session, &ownerless, None).await.unwrap().unwrap();
+        lines(&plan.opened).contains(&expected)
+    };
+    assert!(!opens().await);
+    let disabled =
+        UserChange { name: "bob".to_owned(), disabled: Some(true), ..UserChange::default() };
+    session.alter_user(disabled).await.unwrap();
+    assert!(opens().await);
 }
 
 #[tokio::test(start_paused = true)]

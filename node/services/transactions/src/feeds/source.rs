@@ -110,10 +110,7 @@ impl Source {
             return Ok(());
         }
         let (user, topic) = (&owner.user, &self.topic);
-        let stored = access.user(user);
-        let is_deleted =
-            owner.created_ms.is_some() && owner.created_ms != stored.map(|it| it.created_ms);
-        if is_deleted || stored.is_some_and(|it| it.disabled) {
+        if !kontiki_access::is_feed_owner_active(&access, owner) {
             let detail = format!(
                 "{user:?}, who created the feed, is deleted or disabled; enable the user, or \
                  create the feed again as another one"
