@@ -160,8 +160,8 @@ pub struct QueueState {
     #[cbor(n(40), with = "crate::codec::unset", has_nil)]
     pub interrupted_below: u64,
     /// A range of offsets, without its end, in which a message without a row or a delivery is
-    /// settled, as it is below the cursor. The cursor cannot pass [`spared`](Self::spared) messages,
-    /// so each message that is dropped behind them would otherwise leave a row.
+    /// settled, as it is below the cursor. The cursor cannot pass [`spared`](Self::spared)
+    /// messages, so each message that is dropped behind them would otherwise leave a row.
     #[n(41)]
     pub passed: Option<(u64, u64)>,
 }
