@@ -11,8 +11,8 @@ use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::access::Password;
-use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel, Origin};
+use kontiki_state::catalog::access::{Password, can_have_password};
+use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel};
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{
@@ -39,8 +39,8 @@ fn unmarked_users(catalog: &Catalog) -> Vec<String> {
     if catalog.is_restoring() {
         return catalog.unmarked_local_users();
     }
-    let users = catalog.access().users_after("").filter(|user| !user.is_local());
-    let in_doubt = users.filter(|user| catalog.with_origin(user).origin == Some(Origin::Unknown));
+    let users = catalog.access().users_after("").filter(|user| can_have_password(&user.name));
+    let in_doubt = users.filter(|user| user.origin.is_none() && user.password.is_none());
     in_doubt.map(|user| user.name.clone()).collect()
 }
 
