@@ -194,6 +194,32 @@ async fn a_dead_letter_that_returns_to_its_topic_is_not_copied_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_dead_letter_keeps_its_webhook_id_through_a_topic() {
+    let node = node_with_feed(&[]).await;
+    exchange(&node, "x", ExchangeKind::Fanout).await;
+    let to = BindingTarget::Topic("t".to_owned());
+    node.session.bind(BindingSpec { to, ..bound("x", "", "") }).await.unwrap();
+    node.create_queue("jobs", &[("dead_letter_exchange", "x")]).await;
+    node.send_text("jobs", "job").await;
+    let mut ids = Vec::new();
+    for queue in ["jobs", "q"] {
+        let (name, consumer) = (queue.to_owned(), "link-hook-0123abcd".to_owned());
+        let receive = crate::queues::Receive {
+            queue: name,
+            consumer,
+            max: 1,
+            wait_ms: 20_000,
+            ..Default::default()
+        };
+        let message = Box::pin(node.session.receive(receive)).await.unwrap().remove(0);
+        assert_eq!(message.headers[0].name, "kontiki.dlq.message-id");
+        ids.push(message.headers[0].value.clone().unwrap());
+        node.session.settle(queue, vec![reject(message.receipt)]).await.unwrap();
+    }
+    assert!(ids[0] == ids[1] && ids[0].contains(&b'_'), "{ids:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_record_larger_than_a_unit_of_work_is_copied() {
     let node = node().await;
     let overrides = Overrides { message_bytes_max: Some(64 << 20), ..Overrides::default() };

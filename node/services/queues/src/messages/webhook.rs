@@ -2,8 +2,8 @@
 //!
 //! Message ids repeat in other clusters, so a *qualified* id has a suffix derived from the cluster
 //! in which the data originated. Endpoints may know earlier messages by their plain ids, so only
-//! those from a queue's [`qualified_from`] on are qualified. Restored clusters share the suffix, but
-//! the ids of their new messages contain their eras.
+//! those from a queue's [`qualified_from`] on are qualified. Restored clusters share the suffix,
+//! but the ids of their new messages contain their eras.
 //!
 //! [`qualified_from`]: kontiki_state::queue::QueueState::qualified_from
 
@@ -15,7 +15,8 @@ use crate::messages::message::group_hash;
 /// `kontiki.dlq.original-id`, it survives SQS's move tasks, and is absent from messages that an
 /// earlier release has moved, whose consumers know them by their current id.
 pub const MESSAGE_ID: &str = "kontiki.dlq.message-id";
-/// Empty header of a moved message whose [`MESSAGE_ID`] is qualified. Consumers do not get it.
+/// Empty header of a moved message whose [`MESSAGE_ID`] is qualified. Consumers of queues do not
+/// get it. A topic stores it, because a feed can copy the record to a push link.
 pub const QUALIFIED: &str = "kontiki.dlq.qualified";
 
 /// Whether a consumer id has the form `link-NAME-XXXXXXXX` of a push link. A request field cannot

@@ -21,7 +21,6 @@ use crate::calls::SendOptions;
 use crate::limits::{PROPOSALS_MAX, STEP_TIMEOUT};
 use crate::lookup::unexpected_reply;
 use crate::messages::keys::take_bcc;
-use crate::messages::webhook::QUALIFIED;
 use crate::outbox::plan::{Target, TransferBatch};
 use crate::outbox::{OutboxMessage, Source, Step, TransferGoal, TransferRoute, rules};
 use crate::redrive_wait;
@@ -264,7 +263,6 @@ async fn append_to_topic(
     // Consumers of a topic get the stored headers.
     for record in &mut records {
         take_bcc(&mut record.headers);
-        record.headers.retain(|header| header.name != QUALIFIED.as_bytes());
     }
     let options = SendOptions { deadline, share: None, position: None };
     let appended = queues.append_records(target.location, records, options).await;
