@@ -185,6 +185,19 @@ async def test_a_start_is_stored_before_its_records_are_returned(aio, client, ei
     assert offset() == 11
 
 
+@in_loop
+async def test_a_start_is_no_checkpoint(aio, name, offset, monkeypatch):
+    def noted(unit, *arguments, expected):
+        conditions.append(expected)
+        return commit_offset(unit, *arguments, expected=expected)
+
+    conditions, commit_offset = [], kontiki.AsyncUnit.commit_offset
+    monkeypatch.setattr(kontiki.AsyncUnit, "commit_offset", noted)
+    async with assigned(aio, name, start="latest") as consumer:
+        await consumer.poll(0)
+    assert (offset(), conditions) == (10, [None, "any"])
+
+
 @pytest.mark.parametrize("stored", [3, 20])
 @in_loop
 async def test_a_start_replaces_no_commit_of_another_client(

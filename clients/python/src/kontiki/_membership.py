@@ -281,7 +281,11 @@ class FixedAssignment:
         """Commits offsets, unless one that is in `expected` has changed."""
         unit = AsyncUnit(self._connection)
         for key, offset in offsets.items():
-            unit.commit_offset(self._group, *key, offset, expected=expected.get(key, "any"))
+            if key in expected:
+                unit.commit_offset(self._group, *key, offset, expected=expected[key])
+            # All conditions are checked, and a partition's last entry is stored. A conditional one
+            # would be a checkpoint, with which the group never expires.
+            unit.commit_offset(self._group, *key, offset, expected="any")
         await unit.commit()
 
     async def leave(self) -> None:

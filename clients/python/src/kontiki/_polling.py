@@ -245,7 +245,6 @@ class BaseConsumer(ABC):
                 raise ConflictError(message, _codes.GROUP_NOT_ASSIGNED)
             revoked = [key for key in needed if key not in fetcher.assigned]
             owned = {key: at for key, at in offsets.items() if key in fetcher.assigned}
-            # Not conditional: that would make the offsets checkpoints, so the group never expires.
             await self._store(owned if may_rewind else fetcher.advances(owned), expected={})
             self._check_assigned(revoked)
 
