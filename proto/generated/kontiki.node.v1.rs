@@ -1200,9 +1200,10 @@ pub mod activity_part {
         /// Whether the group has members, and none of them subscribes to the topic.
         #[prost(bool, tag = "5")]
         pub is_former: bool,
-        /// The time of each of `offsets`, in milliseconds since 1970. Not set by earlier releases.
+        /// When each of `offsets` was first set or moved back, in milliseconds since 1970. Not set by
+        /// earlier releases.
         #[prost(int64, repeated, tag = "6")]
-        pub committed_ms: ::prost::alloc::vec::Vec<i64>,
+        pub since_ms: ::prost::alloc::vec::Vec<i64>,
     }
     /// An open client connection that has fetched records or used a group.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1221,6 +1222,9 @@ pub mod activity_part {
         pub partitions: ::prost::alloc::vec::Vec<u64>,
         #[prost(uint64, repeated, tag = "5")]
         pub offsets: ::prost::alloc::vec::Vec<u64>,
+        /// The groups whose offsets it has looked up, and that are not in `groups`.
+        #[prost(string, repeated, tag = "6")]
+        pub queried_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
     /// Lag of a durable subscription in the partitions that the node leads.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

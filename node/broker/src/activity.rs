@@ -37,7 +37,7 @@ use tokio::time::Instant;
 
 pub use self::groups::{GroupActivity, TopicLag};
 pub(crate) use self::local::stream_report;
-pub(crate) use self::readers::LocalReaders;
+pub(crate) use self::readers::{GroupUse, LocalReaders};
 use self::sample::Sample;
 pub(crate) use self::sampler::Sampler;
 use crate::services::Services;

@@ -114,9 +114,19 @@ pub struct CommittedOffset {
     /// milliseconds since 1970.
     #[n(5)]
     pub copied_ms: Option<i64>,
+    /// The result of [`since_ms`](Self::since_ms), unless this commit has set it. Stored from
+    /// feature level `AWAITED_RECORDS`.
+    #[n(6)]
+    pub first_ms: Option<i64>,
 }
 
 impl CommittedOffset {
+    /// Returns when the offset was first set, moved back or last left 0, in milliseconds since
+    /// 1970. The group never awaited records that were gone by then.
+    pub fn since_ms(&self) -> i64 {
+        self.first_ms.unwrap_or(self.committed_ms)
+    }
+
     /// Returns the bytes of the row.
     pub fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)

@@ -179,7 +179,7 @@ pub(super) fn from_sample(
 fn positions(sample: &Sample, topic: &Topic, report: &GroupTopic) -> Vec<(u64, Position)> {
     let position = |(at, (&partition, &offset)): (usize, (&u32, &u64))| {
         let id = topic.partitions.get(partition as usize)?.partition.0;
-        let committed = (offset, report.committed_ms.get(at).copied().unwrap_or(0));
+        let committed = (offset, report.since_ms.get(at).copied().unwrap_or(0));
         let committed = report.uncommitted.binary_search(&partition).is_err().then_some(committed);
         let (expired, log_end) = (sample.expired(id), sample.range(id)?.1);
         Some((id, Position { partition, committed, reading: Reading::Stopped, expired, log_end }))
@@ -215,8 +215,15 @@ fn observe_missed(
 ) -> u64 {
     let is_running = group.members > 0 || readers.is_some_and(|it| it.is_standalone(&group.group));
     let with_reading = |(id, position): (u64, Position)| {
-        if !is_running || position.is_up_to_date() {
+        if position.is_up_to_date() {
             return position;
+        }
+        if !is_running {
+            // A consumer without membership may commit only when it closes.
+            let next = readers.and_then(|it| it.next_offset_after_query(&group.group, id));
+            let is_ahead = position.committed.zip(next).is_some_and(|((at, _), next)| next > at);
+            let reading = if is_ahead { Reading::Running(next) } else { Reading::Stopped };
+            return Position { reading, ..position };
         }
         let running = |it: &Readers<'_>| Reading::Running(it.next_offset(&group.group, id));
         Position { reading: readers.map_or(Reading::Unknown, running), ..position }

@@ -145,9 +145,11 @@ fn group_report(stored: StoredPositions) -> Group {
         is_former: !subscribed.is_empty() && !subscribed.contains(&same[0].topic),
         partitions: same.iter().map(|one| one.partition).collect(),
         offsets: same.iter().map(|one| one.committed.as_ref().map_or(0, |it| it.offset)).collect(),
-        committed_ms: same
+        since_ms: same
             .iter()
-            .map(|one| one.committed.as_ref().map_or(0, |it| it.committed_ms))
+            .map(|one| {
+                one.committed.as_ref().map_or(0, kontiki_state::group::CommittedOffset::since_ms)
+            })
             .collect(),
         uncommitted: same
             .iter()

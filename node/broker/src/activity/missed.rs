@@ -41,7 +41,7 @@ pub(super) enum Reading {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Position {
     pub(super) partition: u32,
-    /// The committed offset, and its time in milliseconds since 1970.
+    /// The committed offset, and when it was first set or moved back, in milliseconds since 1970.
     pub(super) committed: Option<(u64, i64)>,
     pub(super) reading: Reading,
     pub(super) expired: Expired,
@@ -91,11 +91,11 @@ impl Gap {
     /// Returns the number of newly missed records.
     fn observe(&mut self, seen: &Position, at: Instant) -> u64 {
         let (from, expired) = (self.awaited_from(seen), seen.expired);
-        if let Some((offset, committed_ms)) = seen.committed {
-            // Nobody awaited the records that were gone when an offset was set below them. A client
-            // that has yet to fetch them may only be repeating its commit.
+        if let Some((offset, since_ms)) = seen.committed {
+            // Nobody awaited the records that were gone when an offset was set below them. During
+            // an upgrade, each commit renews the time, even if its client has not fetched them.
             let is_reset = self.committed.replace(offset).is_none_or(|before| offset < before)
-                && (1..committed_ms).contains(&expired.time_ms)
+                && (1..since_ms).contains(&expired.time_ms)
                 && self.fetched.is_none_or(|fetched| fetched >= expired.end);
             self.records_to = self.records_to.max(if is_reset { expired.end } else { 0 });
         }

@@ -15,11 +15,23 @@ use crate::services::Services;
 /// Maximum number of noted groups of one connection, and the maximum length of their names.
 const GROUPS_MAX: usize = 256;
 const GROUP_BYTES_MAX: usize = 1_024;
-/// Each report forgets the closed connections. Between two, this many can be noted.
-const CONNECTIONS_MAX: usize = 100_000;
+/// Number of separately locked maps of connections, so that fetches rarely wait for each other.
+const STRIPES: usize = 32;
+/// Each report forgets the closed connections. Between two, a stripe can note this many.
+const CONNECTIONS_MAX: usize = 4_096;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// How a client has used a group. A later variant replaces an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum GroupUse {
+    /// It has looked up the offsets of named partitions, as both consumers and monitors do.
+    Query,
+    Member,
+    /// It has committed without being a member.
+    Standalone,
 }
 
 /// The reads and groups of one connection.
@@ -27,8 +39,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) struct Connection {
     /// The next offset, by topic and partition.
     offsets: BTreeMap<String, BTreeMap<u32, u64>>,
-    /// For each group, whether the client has committed without being a member.
-    groups: BTreeMap<String, bool>,
+    groups: BTreeMap<String, GroupUse>,
 }
 
 impl Connection {
@@ -40,19 +51,25 @@ impl Connection {
         }
     }
 
-    pub(crate) fn use_group(&mut self, group: &str, is_standalone: bool) {
+    pub(crate) fn use_group(&mut self, group: &str, how: GroupUse) {
         if let Some(known) = self.groups.get_mut(group) {
-            *known |= is_standalone;
+            *known = how.max(*known);
         } else if self.groups.len() < GROUPS_MAX && group.len() <= GROUP_BYTES_MAX {
-            self.groups.insert(group.to_owned(), is_standalone);
+            self.groups.insert(group.to_owned(), how);
         }
     }
 
     fn report(&mut self, services: &Services, client: String) -> Reader {
-        let standalone = self.groups.iter().filter(|(_, is_standalone)| **is_standalone);
-        let standalone_groups = standalone.map(|(name, _)| name.clone()).collect();
-        let groups = self.groups.keys().cloned().collect();
-        let mut report = Reader { client, groups, standalone_groups, ..Reader::default() };
+        let named = |uses: &[GroupUse]| {
+            self.groups.iter().filter(|it| uses.contains(it.1)).map(|it| it.0.clone()).collect()
+        };
+        let mut report = Reader {
+            client,
+            groups: named(&[GroupUse::Member, GroupUse::Standalone]),
+            standalone_groups: named(&[GroupUse::Standalone]),
+            queried_groups: named(&[GroupUse::Query]),
+            ..Reader::default()
+        };
         services.node.catalog.read(|catalog| {
             self.offsets.retain(|name, offsets| {
                 let Some(topic) = catalog.topic_named(name) else { return false };
@@ -68,15 +85,22 @@ impl Connection {
     }
 }
 
+type Stripe = Mutex<BTreeMap<SocketAddr, Arc<Mutex<Connection>>>>;
+
 /// The connections of this node that have read records or used a group.
 #[derive(Debug, Default)]
-pub(crate) struct LocalReaders(Mutex<BTreeMap<SocketAddr, Arc<Mutex<Connection>>>>);
+pub(crate) struct LocalReaders([Stripe; STRIPES]);
 
 impl LocalReaders {
+    fn stripe(&self, address: SocketAddr) -> &Stripe {
+        // Linux prefers even ports for outgoing connections.
+        &self.0[usize::from(address.port() / 2) % STRIPES]
+    }
+
     /// Updates the connection from `address`. Other connections do not wait for `change`.
     pub(crate) fn note(&self, address: Option<SocketAddr>, change: impl FnOnce(&mut Connection)) {
         let Some(address) = address else { return };
-        let mut all = lock(&self.0);
+        let mut all = lock(self.stripe(address));
         if all.len() < CONNECTIONS_MAX || all.contains_key(&address) {
             let connection = Arc::clone(all.entry(address).or_default());
             drop(all);
@@ -88,13 +112,13 @@ impl LocalReaders {
 /// Returns this node's open connections, and forgets the others.
 pub(super) fn report(services: &Services) -> Vec<Reader> {
     // A connection that opens after this copy is not mistaken for a closed one.
-    let noted = lock(&services.readers.0).clone();
+    let noted: Vec<_> = services.readers.0.iter().flat_map(|it| lock(it).clone()).collect();
     let mut clients = services.connections.get().map(|it| it.clients()).unwrap_or_default();
     let mut reports = Vec::new();
     for (address, connection) in noted {
         match clients.remove(&address.to_string()) {
             Some(client) => reports.push(lock(&connection).report(services, client)),
-            None => _ = lock(&services.readers.0).remove(&address),
+            None => _ = lock(services.readers.stripe(address)).remove(&address),
         }
     }
     reports
@@ -105,6 +129,8 @@ pub(super) fn report(services: &Services) -> Vec<Reader> {
 pub(super) struct Readers<'a> {
     /// The number and client name of each connection that has used a group.
     groups: HashMap<&'a str, Vec<(usize, &'a str)>>,
+    /// The same for those that have only looked up its offsets.
+    queries: HashMap<&'a str, Vec<(usize, &'a str)>>,
     standalone: HashSet<&'a str>,
     /// The next offset of each connection, by partition id and client name, in descending order.
     offsets: HashMap<(u64, &'a str), Vec<u64>>,
@@ -119,6 +145,9 @@ impl<'a> Readers<'a> {
             let client = report.client.as_str();
             for group in &report.groups {
                 all.groups.entry(group).or_default().push((number, client));
+            }
+            for group in &report.queried_groups {
+                all.queries.entry(group).or_default().push((number, client));
             }
             all.standalone.extend(report.standalone_groups.iter().map(String::as_str));
             for (partition, offset) in report.partitions.iter().zip(&report.offsets) {
@@ -136,7 +165,16 @@ impl<'a> Readers<'a> {
 
     /// Returns the offset up to which a group's clients have read a partition, if any has.
     pub(super) fn next_offset(&self, group: &str, partition: u64) -> Option<u64> {
-        let own = self.groups.get(group)?;
+        self.highest(self.groups.get(group)?, partition, true)
+    }
+
+    /// The same for the clients that have only looked up the group's offsets.
+    pub(super) fn next_offset_after_query(&self, group: &str, partition: u64) -> Option<u64> {
+        self.highest(self.queries.get(group)?, partition, false)
+    }
+
+    /// Unless the group is known to run, the reads that other groups explain are never its own.
+    fn highest(&self, own: &[(usize, &str)], partition: u64, is_running: bool) -> Option<u64> {
         let of_client = |client: &str| {
             let offsets = self.offsets.get(&(partition, client))?;
             // Many applications keep their library's default name. Each other group that is up to
@@ -146,9 +184,28 @@ impl<'a> Readers<'a> {
             };
             let others = self.up_to_date.get(&partition).into_iter().flatten();
             let explained = others.filter_map(|it| self.groups.get(it)).filter(explains).count();
-            offsets.get(explained).or(offsets.last()).copied()
+            offsets.get(explained).or(offsets.last().filter(|_| is_running)).copied()
         };
         let clients: BTreeSet<&str> = own.iter().map(|(_, client)| *client).collect();
         clients.into_iter().filter_map(of_client).max()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_claims_only_the_reads_that_no_other_group_explains() {
+        let client = || Reader { client: "default".to_owned(), ..Reader::default() };
+        let query = Reader { queried_groups: vec!["own".to_owned()], ..client() };
+        let fetch = Reader { partitions: vec![1], offsets: vec![147], ..client() };
+        let other = Reader { groups: vec!["other".to_owned()], ..client() };
+        let mut readers = Readers::new([&query, &fetch, &other].into_iter());
+        assert_eq!(readers.next_offset_after_query("own", 1), Some(147));
+        assert_eq!(readers.next_offset_after_query("own", 2), None);
+        assert_eq!(readers.next_offset("own", 1), None);
+        readers.up_to_date.insert(1, vec!["other"]);
+        assert_eq!(readers.next_offset_after_query("own", 1), None);
     }
 }

@@ -8,7 +8,7 @@ use kontiki_queues::Receive;
 use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
 use tokio::time::{Instant, sleep};
 
-use crate::activity::VisibleActivity;
+use crate::activity::{GroupUse, VisibleActivity};
 use crate::counters::Verb;
 use crate::diagnosis::{self, ClientInfo, Diagnosis, LIMIT_MAX, Query, Visitor};
 use crate::session::Session;
@@ -90,13 +90,18 @@ impl Session {
     pub(super) fn record_client(&self, kind: Kind, object: &str) {
         self.services.clients.record(kind, object, &self.visitor());
         if kind == Kind::Group {
-            self.services.readers.note(self.address, |it| it.use_group(object, false));
+            self.record_group(object, GroupUse::Member);
         }
     }
 
     /// Notes that the client commits for a group, which runs while one without members does.
     pub(super) fn record_commit(&self, group: &str, by: &Committer) {
-        self.services.readers.note(self.address, |it| it.use_group(group, by.member.is_empty()));
+        let how = if by.member.is_empty() { GroupUse::Standalone } else { GroupUse::Member };
+        self.record_group(group, how);
+    }
+
+    pub(super) fn record_group(&self, group: &str, how: GroupUse) {
+        self.services.readers.note(self.address, |it| it.use_group(group, how));
     }
 
     fn visitor(&self) -> Visitor<'static> {

@@ -14,6 +14,7 @@ use kontiki_shards::{Error, Kind as ErrorKind, Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
 
+use crate::activity::GroupUse;
 use crate::counters::Verb;
 use crate::session::Session;
 
@@ -161,6 +162,9 @@ impl Session {
     ) -> Result<Vec<Position>, Error> {
         let call = self.caller.start(Verb::FetchOffsets, group)?;
         let is_named = partitions.is_some();
+        if is_named {
+            self.record_group(group, GroupUse::Query);
+        }
         let result = self.services.groups.committed(group, partitions, routing).await;
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
         let result = result.map(|mut found| {
@@ -189,6 +193,9 @@ impl Session {
     ) -> Result<Vec<(Position, bool)>, Error> {
         let call = self.caller.start(Verb::FetchOffsets, group)?;
         let is_named = partitions.is_some();
+        if is_named {
+            self.record_group(group, GroupUse::Query);
+        }
         let mut result = self.services.groups.committed_stable(group, partitions, routing).await;
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
         if let Ok(found) = &mut result {

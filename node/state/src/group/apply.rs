@@ -1,5 +1,6 @@
 //! Applies consumer group commands. Each command is validated before it writes anything.
 
+use bytes::Bytes;
 use kontiki_storage::engine::KeyRange;
 use kontiki_storage::key::{Space, group as keys};
 use kontiki_storage::{Error, Family, View, WriteBatch};
@@ -9,6 +10,7 @@ use super::{
     SaveGroup,
 };
 use crate::apply::Context;
+use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::overlay;
 use crate::rejection::Rejection;
@@ -24,6 +26,7 @@ const SCAN_ROWS: usize = 1_024;
 /// Fails on a storage error.
 pub fn apply(
     space: Space,
+    level: FeatureLevel,
     context: Context<'_>,
     command: &Command,
 ) -> Result<Result<Reply, Rejection>, Error> {
@@ -43,7 +46,7 @@ pub fn apply(
             save_group(space, batch, save, epoch, stamp.time_ms)
         }
         Command::Commit { offsets, .. } => {
-            let keys = keys::OffsetKeys::new(space, group);
+            let (keys, mut rows) = (keys::OffsetKeys::new(space, group), Vec::new());
             for PartitionCommit { topic_partition: at, offset, leader_epoch, metadata } in offsets {
                 if mutant::is(Mutant::GroupLosesCommit) && offset % 3 == 2 {
                     continue;
@@ -53,12 +56,11 @@ pub fn apply(
                     leader_epoch: *leader_epoch,
                     metadata: metadata.clone(),
                     committed_ms: stamp.time_ms,
-                    is_checkpoint: false,
-                    copied_ms: None,
+                    ..CommittedOffset::default()
                 };
-                let row_key = keys.committed(at.topic, at.partition);
-                batch.put(Family::State, row_key, committed.encode());
+                rows.push((keys.committed(at.topic, at.partition), committed));
             }
+            store_commits(view, batch, space, level, rows)?;
             expected
         }
         Command::Copy { copied_ms, offsets, .. } => {
@@ -86,6 +88,28 @@ pub fn apply(
         }
     };
     Ok(Ok(Reply::Done { version }))
+}
+
+/// Replaces committed offsets. One that does not move back keeps its
+/// [`since_ms`](CommittedOffset::since_ms).
+pub(super) fn store_commits(
+    view: &dyn View,
+    batch: &mut WriteBatch,
+    space: Space,
+    level: FeatureLevel,
+    mut rows: Vec<(Bytes, CommittedOffset)>,
+) -> Result<(), Error> {
+    if level >= FeatureLevel::AWAITED_RECORDS {
+        for (row_key, new) in &mut rows {
+            let Some(row) = overlay::get(view, batch, row_key)? else { continue };
+            let old = CommittedOffset::decode(space.shard, &row)?;
+            // A group at offset 0 has read no value yet, so earlier tombstones do not concern it.
+            new.first_ms = (1..=new.offset).contains(&old.offset).then(|| old.since_ms());
+        }
+    }
+    // Written last, because each read takes time linear in the size of the batch.
+    rows.into_iter().for_each(|(row_key, new)| batch.put(Family::State, row_key, new.encode()));
+    Ok(())
 }
 
 fn copy_offsets(

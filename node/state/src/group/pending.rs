@@ -13,8 +13,9 @@ use kontiki_storage::{Error, Family, View};
 use minicbor::{Decode, Encode};
 
 use crate::apply::{ApplyError, Context};
-use crate::group::apply::{check_limits, summary};
+use crate::group::apply::{check_limits, store_commits, summary};
 use crate::group::{CommittedOffset, PartitionCommit, TopicPartition, VERSION};
+use crate::level::FeatureLevel;
 use crate::rejection::TransactionRejection;
 use crate::transaction_id::{Decision, TransactionId};
 use crate::{codec, overlay};
@@ -172,6 +173,7 @@ fn check_expected(
 /// Fails on a storage error.
 pub fn finish_offsets(
     space: Space,
+    level: FeatureLevel,
     mut context: Context<'_>,
     id: TransactionId,
     group: &str,
@@ -188,6 +190,7 @@ pub fn finish_offsets(
             finished.push((at, row_key, row, pending));
         }
     }
+    let mut commits = Vec::new();
     for (at, row_key, row, pending) in finished {
         let PendingOffset { offset, leader_epoch, metadata, is_checkpoint } = pending;
         row.store(&mut context, row_key);
@@ -204,12 +207,12 @@ pub fn finish_offsets(
                 metadata,
                 committed_ms: context.stamp.time_ms,
                 is_checkpoint,
-                copied_ms: None,
+                ..CommittedOffset::default()
             };
-            context.batch.put(Family::State, row_key, committed.encode());
+            commits.push((row_key, committed));
         }
     }
-    Ok(())
+    store_commits(context.view, context.batch, space, level, commits)
 }
 
 /// Returns the group with the most pending offsets in one partition, and their number.

@@ -77,9 +77,9 @@ pub struct RemovedTombstones {
 
 impl RemovedTombstones {
     /// Returns how many of them, at most, a reader at `offset` has missed. One that is at offset 0
-    /// has read no value, and one that has committed after the sweep may have started after it.
-    pub fn missed_by(self, offset: u64, committed_ms: i64) -> u64 {
-        let awaited = offset > 0 && committed_ms <= self.time_ms;
+    /// has read no value, and neither has one that reads only since a time after the sweep.
+    pub fn missed_by(self, offset: u64, since_ms: i64) -> u64 {
+        let awaited = offset > 0 && since_ms <= self.time_ms;
         if awaited { self.count.min(self.end.saturating_sub(offset)) } else { 0 }
     }
 }

@@ -149,7 +149,8 @@ impl ShardMachine {
             }
             (Ok(Command::Group(command)), Self::Partitions(partitions, queues, ..)) => {
                 begin(partitions, queues, context.batch);
-                group::apply(partitions.space(), context, &command)?.map(Reply::Group)
+                let (space, level) = (partitions.space(), partitions.level());
+                group::apply(space, level, context, &command)?.map(Reply::Group)
             }
             (Ok(Command::Transaction(command)), Self::Partitions(partitions, queues, ..)) => {
                 begin(partitions, queues, context.batch);

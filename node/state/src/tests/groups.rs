@@ -109,8 +109,7 @@ fn a_deleted_group_leaves_no_rows() {
         leader_epoch: Some(4),
         metadata: "so far".to_owned(),
         committed_ms: 1_000,
-        is_checkpoint: false,
-        copied_ms: None,
+        ..CommittedOffset::default()
     };
     assert_eq!(all(&shard), [(PARTITION, expected)]);
     let delete_offsets = Command::DeleteOffsets {

@@ -123,6 +123,21 @@ async fn retention_counts_against_each_reader_that_it_overtakes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_late_commit_hides_no_loss_and_a_late_start_is_none() {
+    let node = short_node().await;
+    produce(&node, &["x"; 10]).await;
+    node.session.reset_offsets("slow", vec![offset(0, 2)]).await.unwrap();
+    produce(&node, &["x"]).await;
+    wait_for_start(&node, 10).await;
+    // Before the next sample.
+    sleep(Duration::from_millis(10)).await;
+    for group in ["slow", "new"] {
+        node.session.reset_offsets(group, vec![offset(0, 3)]).await.unwrap();
+    }
+    assert_eq!(losses(&node.session).await, ["group_missed slow 7"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn retention_counts_in_partitions_without_a_commit() {
     let node = Box::pin(node()).await;
     node.create_subscription("audit", "orders").await;

@@ -21,21 +21,27 @@ struct Reader {
     until: Instant,
 }
 
+type Stripe = BTreeMap<PositionKey, Reader>;
+
+/// Several separately locked maps, so that reads rarely wait for each other.
 #[derive(Debug, Default)]
-pub(crate) struct Readers(Mutex<BTreeMap<PositionKey, Reader>>);
+pub(crate) struct Readers([Mutex<Stripe>; 32]);
 
 impl Readers {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PositionKey, Reader>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self, key: PositionKey) -> MutexGuard<'_, Stripe> {
+        let byte = (key.partition.0 ^ key.subscription.0.rotate_left(2)).to_le_bytes()[0];
+        self.0[usize::from(byte) % self.0.len()].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn forget_stopped(&self) {
         let now = Instant::now();
-        self.lock().retain(|_, reader| now < reader.until);
+        for stripe in &self.0 {
+            stripe.lock().unwrap_or_else(PoisonError::into_inner).retain(|_, it| now < it.until);
+        }
     }
 
     fn running(&self, key: PositionKey) -> Option<Reader> {
-        self.lock().get(&key).copied().filter(|reader| Instant::now() < reader.until)
+        self.lock(key).get(&key).copied().filter(|reader| Instant::now() < reader.until)
     }
 
     /// Returns the expired tombstones that a subscription awaits.
@@ -55,7 +61,7 @@ impl Log {
     /// ones. Call it on the partition's leader.
     pub fn note_reader(&self, key: PositionKey, next: u64, skipped: ExpiredRange) {
         let until = Instant::now() + self.node.reads.recheck_interval() * POLLS_MISSED_MAX;
-        let mut readers = self.readers.lock();
+        let mut readers = self.readers.lock(key);
         let reader =
             readers.entry(key).or_insert(Reader { next, skipped: ExpiredRange::default(), until });
         (reader.next, reader.until) = (next, until);

@@ -12,6 +12,7 @@ use crate::group::{
     self, Command, Expected, PENDING_MAX, PartitionCommit, Reply, StageOffsets, TopicPartition,
     read,
 };
+use crate::level::FeatureLevel;
 use crate::rejection::{Rejection, TransactionRejection};
 use crate::shard;
 use crate::tests::Shard;
@@ -57,8 +58,16 @@ fn stage(shard: &mut Shard, number: u8, offsets: &StageOffsets) -> Result<(), Re
 
 fn finish(shard: &mut Shard, number: u8, decision: Decision) {
     let (space, partitions) = (shard.space, [PARTITION, OTHER, PARTITION]);
-    group::finish_offsets(space, context(shard), id(number), "billing", &partitions, decision)
-        .unwrap();
+    group::finish_offsets(
+        space,
+        FeatureLevel::NEWEST,
+        context(shard),
+        id(number),
+        "billing",
+        &partitions,
+        decision,
+    )
+    .unwrap();
 }
 
 fn pending(shard: &mut Shard) -> Vec<TopicPartition> {
@@ -92,6 +101,49 @@ fn a_staged_offset_is_pending_until_it_commits() {
     shard.apply(commit(2, 40), &[]).unwrap();
     finish(&mut shard, 1, Decision::Commit);
     assert_eq!(committed(&mut shard), Some(40), "a repeated finish changes nothing");
+}
+
+/// Python's consumer relies on this to store a start position that lets its group expire.
+#[test]
+fn an_unconditional_last_entry_keeps_the_condition_but_is_no_checkpoint() {
+    let mut shard = shard();
+    let twice = |expected| {
+        let offsets = vec![entry(PARTITION, 20, expected), entry(PARTITION, 20, Expected::Any)];
+        StageOffsets { offsets, ..unit(20, expected) }
+    };
+    stage(&mut shard, 1, &twice(Expected::None)).unwrap_err();
+    stage(&mut shard, 1, &twice(Expected::Offset(10))).unwrap();
+    finish(&mut shard, 1, Decision::Commit);
+    shard.write();
+    let all = read::all_committed(&shard.rows, shard.space, "billing").unwrap();
+    assert_eq!((all[0].1.offset, all[0].1.is_checkpoint), (20, false));
+}
+
+#[test]
+fn an_offset_keeps_its_first_time_until_it_moves_back() {
+    let (old, new) = (FeatureLevel(10), FeatureLevel::AWAITED_RECORDS);
+    for (level, is_staged) in [(old, false), (old, true), (new, false), (new, true)] {
+        let mut shard = Shard::new(1);
+        shard.apply(save(0, 1, 0), &[]).unwrap();
+        let (space, start_ms) = (shard.space, shard.stamp.time_ms);
+        let steps = [(20, 0), (25, 0), (25, 0), (7, 3), (9, 3), (0, 5), (4, 6), (8, 6)];
+        for (step, (offset, since)) in (0..).zip(steps) {
+            shard.stamp.time_ms = start_ms + step;
+            if is_staged {
+                stage(&mut shard, 1, &kafka(offset)).unwrap();
+                let (it, decision) = (context(&mut shard), Decision::Commit);
+                group::finish_offsets(space, level, it, id(1), "billing", &[PARTITION], decision)
+                    .unwrap();
+            } else {
+                group::apply(space, level, context(&mut shard), &commit(1, offset))
+                    .unwrap()
+                    .unwrap();
+            }
+            shard.write();
+            let all = read::all_committed(&shard.rows, space, "billing").unwrap();
+            assert_eq!(all[0].1.since_ms() - start_ms, if level == new { since } else { step });
+        }
+    }
 }
 
 #[test]
@@ -168,8 +220,16 @@ fn a_group_with_a_long_name_has_its_own_offsets() {
     shard.apply(Command::Save(group::SaveGroup { group: name.clone(), ..saved }), &[]).unwrap();
     stage(&mut shard, 1, &StageOffsets { group: name.clone(), ..kafka(20) }).unwrap();
     let space = shard.space;
-    group::finish_offsets(space, context(&mut shard), id(1), &name, &[PARTITION], Decision::Commit)
-        .unwrap();
+    group::finish_offsets(
+        space,
+        FeatureLevel::NEWEST,
+        context(&mut shard),
+        id(1),
+        &name,
+        &[PARTITION],
+        Decision::Commit,
+    )
+    .unwrap();
     let count = |shard: &mut Shard, name: &str| {
         shard.write();
         read::all_committed(&shard.rows, space, name).unwrap().len()

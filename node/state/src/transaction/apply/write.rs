@@ -163,8 +163,9 @@ impl Machine<'_> {
                 partition::finish_position(self.partitions, context, id, advance, decision)?;
             }
             StagedWrite::Offsets { group, partitions } => {
-                let context = self.context.reborrow();
-                crate::group::finish_offsets(self.space, context, id, group, partitions, decision)?;
+                let (space, level) = (self.space, self.partitions.level());
+                let it = self.context.reborrow();
+                crate::group::finish_offsets(space, level, it, id, group, partitions, decision)?;
             }
             StagedWrite::Key { name, retention_ms } => {
                 self.finish_key(name, *retention_ms, decision)?;
