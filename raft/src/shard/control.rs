@@ -16,7 +16,9 @@ use super::Shard;
 use crate::error::ControlError;
 use crate::reversion;
 use crate::supervisor::Runtime;
-use crate::types::{AppendRequest, AppendResult, Types, Vote, VoteRequest, VoteResponse};
+use crate::types::{
+    AppendRequest, AppendResult, CommittedLeaderId, Types, Vote, VoteRequest, VoteResponse,
+};
 
 /// Time after which a heartbeat is acknowledged although earlier entries are not synced yet.
 const HEARTBEAT_SYNC_WAIT: Duration = Duration::from_millis(10);
@@ -113,11 +115,11 @@ impl Shard {
     /// Adds a replica as a learner without waiting for it to catch up; it need not exist yet.
     ///
     /// # Errors
-    /// This replica is not the leader, or another membership change is in progress.
+    /// This replica is not a ready leader, or another membership change is in progress.
     pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), ControlError> {
         let change = ChangeMembers::AddNodes(BTreeMap::from([(replica.0, EmptyNode::default())]));
-        let unchanged = self.membership_precondition()?;
-        let added = self.0.raft.change_membership_if(change, true, [unchanged]).await;
+        let preconditions = self.membership_preconditions()?;
+        let added = self.0.raft.change_membership_if(change, true, preconditions).await;
         added.map(|_| ()).map_err(|error| control_error(&error))
     }
 
@@ -126,42 +128,61 @@ impl Shard {
     /// if an earlier change to a different set is unfinished; the caller must then remove them.
     ///
     /// # Errors
-    /// This replica is not the leader, or another membership change is in progress.
+    /// This replica is not a ready leader, or another membership change is in progress.
     pub async fn change_voters(
         &self,
         voters: BTreeSet<ReplicaId>,
         retain: bool,
     ) -> Result<(), ControlError> {
         let voters: BTreeSet<u64> = voters.into_iter().map(|replica| replica.0).collect();
-        let unchanged = self.membership_precondition()?;
+        let preconditions = self.membership_preconditions()?;
         let retain = retain || self.is_outside_joint_config(&voters);
         let change = ChangeMembers::ReplaceAllVoters(voters);
-        let changed = self.0.raft.change_membership_if(change, retain, [unchanged]).await;
+        let changed = self.0.raft.change_membership_if(change, retain, preconditions).await;
         changed.map(|_| ()).map_err(|error| control_error(&error))
     }
 
     /// Removes a learner.
     ///
     /// # Errors
-    /// This replica is not the leader, or another membership change is in progress.
+    /// This replica is not a ready leader, or another membership change is in progress.
     pub async fn remove_learner(&self, replica: ReplicaId) -> Result<(), ControlError> {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([replica.0]));
-        let unchanged = self.membership_precondition()?;
-        let changed = self.0.raft.change_membership_if(change, false, [unchanged]).await;
+        let preconditions = self.membership_preconditions()?;
+        let changed = self.0.raft.change_membership_if(change, false, preconditions).await;
         changed.map(|_| ()).map_err(|error| control_error(&error))
     }
 
-    /// Returns a precondition that makes a membership change fail if another one comes first.
-    /// Returns an error if this replica was removed: it may still be leading, but openraft would
-    /// panic if it changed the membership.
-    fn membership_precondition(&self) -> Result<Precondition<Types>, ControlError> {
+    /// Returns the preconditions that make a membership change fail if another change or another
+    /// term comes first.
+    ///
+    /// A leader must have committed in its term. Until then, another replica may still win with a
+    /// different, uncommitted change, whose quorums need not overlap with those of this one.
+    fn membership_preconditions(&self) -> Result<[Precondition<Types>; 2], ControlError> {
+        let role = self.role();
+        if !role.leads {
+            return Err(ControlError::NotLeader { leader: role.leader });
+        }
+        if !role.ready {
+            let text = format!(
+                "the new leader of shard {} has not committed an entry yet: retry when a majority \
+                 of its replicas is reachable",
+                self.id()
+            );
+            return Err(ControlError::Rejected(text));
+        }
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();
         let members = &metrics.membership_config;
+        // A removed replica may still be leading, but openraft would panic at its change.
         if members.membership().get_node(&metrics.id).is_none() {
             return Err(ControlError::NotLeader { leader: None });
         }
-        Ok(Precondition::LastMembershipLogId { last_membership_log_id: *members.log_id() })
+        let committed_leader_id = CommittedLeaderId::new(role.term);
+        Ok([
+            Precondition::CommittedLeaderId { committed_leader_id },
+            Precondition::LastMembershipLogId { last_membership_log_id: *members.log_id() },
+        ])
     }
 
     /// Whether a joint-consensus change is in progress, and `voters` is neither its old nor its new

@@ -29,8 +29,8 @@ const ECHO: Stateless = Stateless(|command| Ok(command.clone()));
 struct Pipes {
     /// For each address, a channel that hands new connections to its node.
     listeners: BTreeMap<String, mpsc::Sender<DuplexStream>>,
-    control_rate: watch::Sender<u32>,
-    data_rate: watch::Sender<u32>,
+    /// For each address, the rates of the control and the data connections.
+    rates: BTreeMap<String, [watch::Sender<u32>; 2]>,
 }
 
 impl Pipes {
@@ -48,11 +48,11 @@ impl Pipes {
 
 impl Dialer for Pipes {
     fn dial(&self, address: &str) -> Channel {
-        self.channel(address, self.control_rate.subscribe())
+        self.channel(address, self.rates[address][0].subscribe())
     }
 
     fn dial_dedicated(&self, address: &str) -> Channel {
-        self.channel(address, self.data_rate.subscribe())
+        self.channel(address, self.rates[address][1].subscribe())
     }
 }
 
@@ -87,8 +87,17 @@ pub(crate) struct TestNode {
 impl TestNode {
     /// Limits each connection that this node has opened, in bytes per second. 0 blocks it.
     pub(crate) fn set_rates(&self, control: u32, data: u32) {
-        self.pipes.control_rate.send_replace(control);
-        self.pipes.data_rate.send_replace(data);
+        for [control_rate, data_rate] in self.pipes.rates.values() {
+            control_rate.send_replace(control);
+            data_rate.send_replace(data);
+        }
+    }
+
+    /// Like [`set_rates`](Self::set_rates), for the connections to one node.
+    pub(crate) fn set_rates_to(&self, peer: &Self, control: u32, data: u32) {
+        let [control_rate, data_rate] = &self.pipes.rates[&peer.raft.node().0.to_string()];
+        control_rate.send_replace(control);
+        data_rate.send_replace(data);
     }
 
     pub(crate) fn delay_syncs(&self, delay: Duration) {
@@ -117,10 +126,10 @@ pub(crate) async fn cluster(count: u32) -> Vec<TestNode> {
     let (senders, listeners): (Vec<_>, Vec<_>) = (0..count).map(|_| mpsc::channel(16)).unzip();
     let mut nodes = Vec::new();
     for (id, mut listener) in peers.keys().copied().zip(listeners) {
+        let rates = |address: &String| (address.clone(), [UNLIMITED; 2].map(watch::Sender::new));
         let pipes = Arc::new(Pipes {
             listeners: peers.values().cloned().zip(senders.clone()).collect(),
-            control_rate: watch::Sender::new(UNLIMITED),
-            data_rate: watch::Sender::new(UNLIMITED),
+            rates: peers.values().map(rates).collect(),
         });
         let disk = Disk::new();
         let config = tests::config(id, &disk);

@@ -4,10 +4,12 @@ use futures_util::FutureExt as _;
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_storage::memory::Disk;
 use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::node::RaftNode;
 use crate::tests;
+use crate::tests::pipes::{self, UNLIMITED};
 
 const SHARD: ShardId = ShardId(1);
 const ONE: ReplicaId = ReplicaId(1 << 32 | 1);
@@ -74,6 +76,37 @@ async fn outgoing_leader_accepts_a_new_change_during_joint_consensus() {
     assert_ok_or_not_leader(retry_change(async || shard.remove_learner(ONE).await).await);
     let rejected = retry_change(async || shard.add_learner(ONE).await).await;
     assert!(matches!(rejected, Err(ControlError::NotLeader { .. })), "{rejected:?}");
+}
+
+/// Two leaders could otherwise end one joint configuration in different ways, and then each find a
+/// quorum without the other's commits.
+#[tokio::test(start_paused = true)]
+async fn a_leader_changes_no_membership_before_it_has_committed_in_its_term() {
+    const WAIT: Duration = Duration::from_secs(30);
+    let nodes = pipes::cluster(4).await;
+    let [a, b, c, d] = &nodes[..] else { unreachable!() };
+    let voters = |nodes: &[pipes::TestNode]| nodes.iter().map(|it| it.shard.replica()).collect();
+    a.shard.change_voters(voters(&nodes[..3]), true).await.unwrap();
+    // A move from ABC to BCD stops in the joint configuration.
+    assert!(a.shard.change_voters(voters(&nodes[1..]), true).now_or_never().is_none());
+    sleep(Duration::from_secs(1)).await;
+
+    // A cancels the move, but cannot replicate that. B gets C's vote, but cannot send it entries.
+    nodes.iter().for_each(|node| node.set_rates(0, 0));
+    b.set_rates_to(c, UNLIMITED, 0);
+    b.set_rates_to(d, UNLIMITED, UNLIMITED);
+    assert!(a.shard.change_voters(voters(&nodes[..3]), true).now_or_never().is_none());
+    timeout(WAIT, b.shard.watch().wait_for(|role| role.leads)).await.unwrap().unwrap();
+    sleep(Duration::from_millis(100)).await;
+    // Any change would also complete the move, after which B and D are a quorum.
+    let added = timeout(WAIT, b.shard.add_learner(ReplicaId::new(NodeId(5), 1))).await.unwrap();
+    let acknowledged = timeout(Duration::from_secs(1), b.write()).await.ok();
+
+    b.set_rates(0, 0);
+    a.set_rates_to(c, UNLIMITED, UNLIMITED);
+    let later = timeout(WAIT, a.write()).await.expect("A and C are a quorum of ABC");
+    assert!(acknowledged.is_none_or(|it| it.index < later.index), "B's write was lost");
+    assert!(matches!(added, Err(ControlError::Rejected(_))), "{added:?}");
 }
 
 #[tokio::test]
