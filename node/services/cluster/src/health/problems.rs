@@ -298,7 +298,6 @@ pub(super) fn unencrypted_nodes(nodes: &[NodeDescription]) -> Option<Problem> {
     Some(Problem { nodes, ..problem(ProblemKind::NotEncrypted, text, advice) })
 }
 
-/// Returns the warning about the token issuers whose keys `node` cannot fetch, if there are any.
 pub(super) fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Problem {
     let (nodes, shards) = (Vec::new(), Vec::new());
     Problem { kind, text, advice: advice.into(), since_ms: 0, nodes, shards }
