@@ -11,6 +11,7 @@ from pathlib import Path
 
 import client_checks
 import measurements
+import upgrade
 from _cluster import Skipped
 from harness import log_tails
 
@@ -19,6 +20,7 @@ CHECKS = {
     "clients-growth": client_checks.check_growth,
     "clients-kills": client_checks.check_kills,
     "clients-loss": client_checks.check_loss,
+    "upgrade": upgrade.check_upgrade,
     "pause": measurements.check_pause,
     "balance": measurements.check_balance,
     # Must be last, because it leaves this process in another network namespace.
@@ -63,6 +65,7 @@ def main() -> int:
         parser.add_argument(
             flag, type=int, default=default, metavar="N", help=f"{text} ({default})"
         )
+    parser.add_argument("--earlier", type=Path, metavar="BINARY", help="upgrade: the old release")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="save the logs of failed checks")
     options = parser.parse_intermixed_args()
     for name in options.names:
