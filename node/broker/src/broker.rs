@@ -174,10 +174,8 @@ impl Broker {
             random,
         })?;
         let auth = Authenticator::new(&node, start.access).map_err(StartError::Access)?;
-        let for_health = auth.clone();
-        cluster.report_issuers(Box::new(move || {
-            (for_health.key_failures(), for_health.keyless_issuers())
-        }));
+        let access = auth.clone();
+        cluster.report_issuers(Box::new(move || (access.key_failures(), access.keyless_issuers())));
         let topics = Arc::new(Topics::new(&node));
         let log = Log::new(&node, &topics);
         let queues = Queues::new(&node, &topics, &events, kontiki_access::readable_subjects);

@@ -4,8 +4,8 @@
 //! A message whose failure does not count waits in its queue, so that others pass it. When several
 //! fail in a row, the breaker opens, and only one message at a time probes the endpoint.
 //!
-//! Rejections count at once and never open the breaker, because valid messages may follow any number
-//! of invalid ones. Only a streak of them, which can mean a wrong secret, follows the rule.
+//! Rejections never open the breaker, because valid messages may follow any number of invalid ones.
+//! They count at once, except in a streak, which can mean a wrong secret and follows the rule.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -169,8 +169,8 @@ impl Breaker {
         action
     }
 
-    /// Records a rejection. Returns the duration of the suspected outage, or `None` if the rejection
-    /// counts. After `outage_max`, one counts per pause, so that a wrong secret empties no queue.
+    /// Records a rejection. Returns the duration of the suspected outage, or `None` if it counts.
+    /// After `outage_max`, one counts per pause, so that a wrong secret empties no queue.
     fn extend_rejections(&mut self, now: Instant) -> Option<Duration> {
         self.rejections = self.rejections.saturating_add(1);
         if self.rejections < STREAK_MAX {

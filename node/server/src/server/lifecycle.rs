@@ -118,14 +118,8 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
     let peers = listeners::peer_server(&config.server.peer.fit_round_trip(&config.raft));
     let peers = kontiki_grpc::serve(peers, listeners.peer, peer_routes, stopped.clone());
     tasks.spawn(async move { ("the peer listener", peers.await) });
-    background.spawn(spawn_clients(
-        &mut tasks,
-        &config,
-        &broker,
-        listeners.clients,
-        amqp,
-        &stopped,
-    ));
+    let closer = spawn_clients(&mut tasks, &config, &broker, listeners.clients, amqp, &stopped);
+    background.spawn(closer);
     let keys = preflight::key_fetcher(&config)?;
     background.spawn(keys.run(broker.authenticator().clone(), config.node.data_dir.clone()));
     background.spawn(broker.watch_limits(usage));

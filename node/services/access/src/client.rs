@@ -102,8 +102,7 @@ impl Client {
         &self.identity.roles
     }
 
-    /// Returns those of the client's effective roles that its token grants, and a marker if it has a
-    /// token.
+    /// Returns the effective roles that the client's token grants, and a marker if it has a token.
     #[must_use]
     pub fn token_roles(&self) -> Vec<String> {
         let Identity { roles, token_roles, is_namesake, .. } = &*self.identity;

@@ -326,13 +326,7 @@ impl MessageSearch {
                 continue;
             }
             let Some(entry) = self.row_ahead(queue, ctx, offset)? else {
-                let passed = queue.state.passed.filter(|_| !queue.state.is_queued(offset));
-                queue.state.cursor.0 += 1;
-                if let Some((_, to)) = passed {
-                    let rest = queue.state.cursor..self.end.min(Offset(to));
-                    let row = queue.scan_message_rows(ctx, rest.clone(), 1)?.pop();
-                    queue.state.cursor = row.map_or(rest.end, |(at, _)| at);
-                    self.skip_budget -= 1;
+                if self.advance_without_row(queue, ctx)? {
                     continue;
                 }
                 let message = Message::plain();
@@ -385,6 +379,23 @@ impl MessageSearch {
             self.skip_budget -= 1;
         }
         Ok(None)
+    }
+
+    /// Moves the cursor past an offset without a row. Returns whether its message is gone; the
+    /// cursor then also skips the others that are.
+    fn advance_without_row(
+        &mut self,
+        queue: &mut Queue,
+        ctx: &mut QueueContext<'_>,
+    ) -> Result<bool, Error> {
+        let passed = queue.state.passed.filter(|_| !queue.state.is_queued(queue.state.cursor));
+        queue.state.cursor.0 += 1;
+        let Some((_, to)) = passed else { return Ok(false) };
+        let rest = queue.state.cursor..self.end.min(Offset(to));
+        let row = queue.scan_message_rows(ctx, rest.clone(), 1)?.pop();
+        queue.state.cursor = row.map_or(rest.end, |(at, _)| at);
+        self.skip_budget -= 1;
+        Ok(true)
     }
 
     fn row_ahead(

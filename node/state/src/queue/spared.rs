@@ -41,8 +41,10 @@ pub struct Spared {
 /// A selection among `length_max` and `bytes_max`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Limits {
+    /// Whether `length_max` is selected.
     #[n(0)]
     pub length: bool,
+    /// Whether `bytes_max` is selected.
     #[n(1)]
     pub bytes: bool,
 }

@@ -182,17 +182,18 @@ async fn respond(
     let mut budget = Budget::new(log, plan.bytes_max);
     let mut ahead = plan.read_ahead();
     for (id, planned) in plan.parts {
+        let failed = |error: Error| SelectedPart::Failed { partition: id.0, failed: error.into() };
         let (from, end, expired, visible) = match planned {
             PartitionPlan::Read { from, end, expired, visible } => (from, end, expired, visible),
             PartitionPlan::Failed(error) => {
-                parts.push(SelectedPart::Failed { partition: id.0, failed: error.into() });
+                parts.push(failed(error));
                 continue;
             }
         };
         // An unknown partition means that this node or the requesting node has a stale catalog. The
         // error makes the requesting node check its catalog before it retries.
         let Some((topic, partition)) = topic_and_index(&log.node, id) else {
-            parts.push(SelectedPart::Failed { partition: id.0, failed: deleted_error().into() });
+            parts.push(failed(deleted_error()));
             continue;
         };
         let meta = Meta { topic: &topic, partition, ..Meta::default() };
@@ -234,10 +235,8 @@ async fn respond(
             selected.next_offset = visible.next.0;
         }
         // The records before a damaged batch are returned first.
-        parts.push(match damage.filter(|_| selected.next_offset == from.0) {
-            Some(error) => SelectedPart::Failed { partition: id.0, failed: error.into() },
-            None => SelectedPart::Done(selected),
-        });
+        let damage = damage.filter(|_| selected.next_offset == from.0);
+        parts.push(damage.map_or(SelectedPart::Done(selected), failed));
     }
     Ok(ReadOutput { response: Response::Selected(parts), payloads })
 }

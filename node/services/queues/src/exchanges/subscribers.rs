@@ -117,7 +117,7 @@ impl Queues {
         }))
     }
 
-    /// Counts the copies of `messages` for subscriptions that have neither a queue nor dead letters.
+    /// Counts the copies of `messages` for subscriptions with neither a queue nor dead letters.
     pub(super) async fn count_copies_without_queue(&self, source: &str, messages: &[Publication]) {
         let subscribers: Vec<Subscriber> = self.node.catalog.read(|catalog| {
             let destination = Destination::Suspended(String::new());

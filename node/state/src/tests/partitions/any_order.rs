@@ -103,8 +103,15 @@ fn command() -> impl Strategy<Value = Command> {
         4 => prop::collection::vec((position(), 0..30_u64, any::<bool>(), 0..3_u64), 0..4)
             .prop_map(|all| {
             let commit = |(PositionKey { partition, subscription }, offset, reset, generation)| {
-                let (offset, is_newer) = (Offset(offset), false);
-                CommitPosition { partition, subscription, offset, reset, generation, is_newer, skipped: None }
+                CommitPosition {
+                    partition,
+                    subscription,
+                    offset: Offset(offset),
+                    reset,
+                    generation,
+                    is_newer: false,
+                    skipped: None,
+                }
             };
             Command::CommitPositions(all.into_iter().map(commit).collect())
         }),
