@@ -1,5 +1,6 @@
 """The values with which the console logs users in through an identity provider."""
 
+import json
 import re
 from pathlib import Path
 
@@ -18,8 +19,9 @@ def test_the_documented_values_mount_the_files_and_reach_the_provider(
     [mount] = [it for it in objects.node["volumeMounts"] if it["name"] == "login"]
     volume = {"name": "login", "secret": {"secretName": "kontiki-login"}}
     assert volume in objects.pod["spec"]["volumes"]
+    settings = objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
     for name, value in values["settings"].items():
-        assert value in str(objects["ConfigMap/kontiki"]["data"])
+        assert f"{name.rpartition('.')[2]} = {json.dumps(value)}" in settings
         assert not name.endswith("_file") or value.startswith(mount["mountPath"])
     [rule] = values["networkPolicy"]["egress"]
     assert rule in objects["NetworkPolicy/kontiki"]["spec"]["egress"]
