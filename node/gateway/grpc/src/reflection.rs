@@ -5,7 +5,7 @@
 //! responses.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
@@ -34,8 +34,7 @@ type V1 = v1::server_reflection_server::ServerReflectionServer<Reflection>;
 type V1Alpha = v1alpha::server_reflection_server::ServerReflectionServer<Reflection>;
 
 fn services() -> (V1, V1Alpha) {
-    let reflection = Reflection(Arc::new(Files::new(&public_files())));
-    (V1::new(reflection.clone()), V1Alpha::new(reflection))
+    (V1::new(Reflection), V1Alpha::new(Reflection))
 }
 
 /// Returns the file descriptors of the public API and of the health service.
@@ -48,7 +47,10 @@ fn public_files() -> Vec<FileDescriptorProto> {
 
 /// The reflection service.
 #[derive(Debug, Clone)]
-struct Reflection(Arc<Files>);
+struct Reflection;
+
+/// Indexed at the first request, which most nodes never get.
+static FILES: LazyLock<Files> = LazyLock::new(|| Files::new(&public_files()));
 
 /// Encoded file descriptors, indexed by file name and by declared symbol.
 #[derive(Debug, Default)]
@@ -183,7 +185,7 @@ macro_rules! serve {
                 &self,
                 requests: Request<Streaming<$version::ServerReflectionRequest>>,
             ) -> Result<Response<Self::ServerReflectionInfoStream>, Status> {
-                let files = self.0.clone();
+                let files: &Files = &FILES;
                 let responses =
                     requests.into_inner().map(move |request| Ok(files.$version(request?)));
                 Ok(Response::new(responses.boxed()))

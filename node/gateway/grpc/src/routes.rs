@@ -1,7 +1,7 @@
 //! The gRPC services of each kind of listener.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -36,6 +36,9 @@ use crate::authentication::{AuthenticatedService, CallAuthenticator};
 use crate::metering::{DecodeCosts, Metered};
 use crate::{Options, health, reflection};
 
+/// Shared by all listeners, because it takes milliseconds to compute.
+static DECODE_COSTS: LazyLock<Arc<DecodeCosts>> = LazyLock::new(|| Arc::new(DecodeCosts::new()));
+
 /// State that all gRPC services of one listener share.
 struct Layers {
     broker: Broker,
@@ -67,7 +70,7 @@ pub fn routes(
 ) -> Routes {
     let listener = Listener { protocol: Protocol::Grpc, name: listener.map(Arc::from) };
     let authenticator = CallAuthenticator::new(broker.clone(), listener, options, definitions);
-    let layers = Layers { broker, authenticator, costs: Arc::new(DecodeCosts::new()) };
+    let layers = Layers { broker, authenticator, costs: Arc::clone(&DECODE_COSTS) };
     let (bytes_max, admin_bytes_max) = (options.message_bytes_max, options.admin_message_bytes_max);
     let services = [
         service!(layers, LogServer, bytes_max),
