@@ -16,10 +16,10 @@ RELEASE := KONTIKI_BIN=$(CARGO_TARGET_DIR)/release/kontiki
 DATA ?= data
 NODES ?= 3
 
-# `make sim` runs SEEDS seeds or, if MINUTES is set, new seeds for that many minutes.
-SEEDS ?= 300
+# `make sim` starts new seeds for MINUTES minutes or, if only SEEDS is set, runs that many.
+SEEDS ?=
 PROFILE ?= swarm
-MINUTES ?=
+MINUTES ?= $(if $(SEEDS),,4.5)
 
 # `make check` covers the crates that differ from this commit.
 BASE ?= HEAD
@@ -109,6 +109,6 @@ demo: prepare ## Send a file through a cluster, kill the leader, and verify the 
 	@KONTIKI_BIN=$(BIN)/kontiki scripts/demo
 
 .PHONY: sim
-sim: prepare ## Run the cluster simulation; SEEDS=300 PROFILE=swarm, or MINUTES=10
+sim: prepare ## Run the cluster simulation for 5 minutes; SEEDS=300 or MINUTES=10, PROFILE=swarm
 	@scripts/build $(BUILD) kontiki-sim
 	$(BIN)/kontiki-sim run $(if $(MINUTES),--minutes $(MINUTES),--seeds $(SEEDS)) --profile $(PROFILE)

@@ -21,7 +21,7 @@ pub(super) struct Links {
     lossy: BTreeMap<String, bool>,
     /// The blackholes, each with the number of its fault.
     blackholes: Vec<(usize, Blackhole)>,
-    /// The nodes whose connections are blocked or reset, by the number of the fault.
+    /// The nodes whose connections are blocked, reset or not read, by the number of the fault.
     disrupted: BTreeMap<usize, u32>,
 }
 
@@ -45,22 +45,29 @@ impl Cluster {
     /// Lets the links between nodes transmit for one step.
     pub(super) fn transmit(&self) {
         let Links { cut, blackholes, .. } = &self.links;
-        let is_cut = |from, to| !cut.is_empty() && cut.contains_key(&(host(from), host(to)));
+        let node = |host: &str| host.strip_prefix('n')?.parse::<u32>().ok();
+        let cut = Vec::from_iter(cut.keys().filter_map(|(from, to)| node(from).zip(node(to))));
+        let is_cut = |from, to| cut.contains(&(from, to));
         let (interval_ms, timeout_ms) = self.params.keepalive_ms;
         // An idle connection sends nothing before its next ping.
         let ack_timeout_ms = 2 * interval_ms + timeout_ms;
         self.network.step(self.params.link_bytes_per_ms, ack_timeout_ms, blackholes, is_cut);
     }
 
+    /// Records that a node's connections can break until a fault's links are healed.
+    pub(super) fn mark_disrupted(&mut self, node: u32, fault: usize) {
+        self.links.disrupted.insert(fault, node);
+    }
+
     /// Blocks some connections, on behalf of a fault.
     pub fn block(&mut self, blackhole: Blackhole, fault: usize) {
-        self.links.disrupted.insert(fault, blackhole.node);
+        self.mark_disrupted(blackhole.node, fault);
         self.links.blackholes.push((fault, blackhole));
     }
 
     /// Resets a node's connection that was opened from `origin`, on behalf of a fault.
     pub fn reset_connection(&mut self, node: u32, origin: SocketAddr, fault: usize) {
-        self.links.disrupted.insert(fault, node);
+        self.mark_disrupted(node, fault);
         self.network.reset(origin);
     }
 

@@ -127,6 +127,14 @@ impl Network {
         }
     }
 
+    /// Records that a paused node does not read, so that no bytes count as lost.
+    pub(super) fn suspend_reads(&self, node: u32) {
+        for connection in lock(&self.0).iter() {
+            let pipes = &mut lock(connection).pipes;
+            pipes.iter_mut().filter(|pipe| pipe.to == node).for_each(Pipe::suspend_read);
+        }
+    }
+
     /// Transmits for one millisecond, in which each node can send and receive `link_bytes`.
     pub(super) fn step(
         &self,
@@ -135,21 +143,30 @@ impl Network {
         blackholes: &[(usize, Blackhole)],
         is_cut: impl Fn(u32, u32) -> bool,
     ) {
-        let mut all = lock(&self.0);
-        all.retain(|it| !lock(it).is_closed());
-        let mut connections: Vec<_> = all.iter().map(|it| lock(it)).collect();
-        let mut senders = Vec::new();
-        for connection in &mut connections {
-            let (origin, Some(role)) = (connection.origin, connection.role) else { continue };
+        let can_send = |pipe: &Pipe| pipe.has_data() && !is_cut(pipe.from, pipe.to);
+        let mut sending = Vec::new();
+        lock(&self.0).retain(|shared| {
+            let mut connection = lock(shared);
+            if connection.is_closed() {
+                return false;
+            }
+            let (origin, Some(role)) = (connection.origin, connection.role) else { return true };
+            // Most connections are idle in most steps.
+            if connection.is_idle() && blackholes.is_empty() && !connection.is_cut(&is_cut) {
+                return true;
+            }
             connection.detect_loss(ack_timeout_ms, &is_cut);
             for pipe in &mut connection.pipes {
-                let is_blocked = blackholes.iter().any(|(_, it)| it.blocks(origin, role, pipe));
-                pipe.set_blocked(is_blocked);
-                if pipe.unsent() > 0 && !is_blocked && !is_cut(pipe.from, pipe.to) {
-                    senders.push(pipe);
-                }
+                pipe.set_blocked(blackholes.iter().any(|(_, it)| it.blocks(origin, role, pipe)));
             }
-        }
+            if connection.pipes.iter().any(can_send) {
+                sending.push(Arc::clone(shared));
+            }
+            true
+        });
+        let mut connections = Vec::from_iter(sending.iter().map(|it| lock(it)));
+        let pipes = connections.iter_mut().flat_map(|it| &mut it.pipes);
+        let senders = Vec::from_iter(pipes.filter(|pipe| can_send(pipe)));
         share(senders, link_bytes);
     }
 }

@@ -39,6 +39,19 @@ impl Pipe {
         self.unsent
     }
 
+    /// Whether there are bytes to transmit, and no blackhole holds them back.
+    pub(super) fn has_data(&self) -> bool {
+        self.unsent > 0 && !self.is_blocked
+    }
+
+    fn is_idle(&self) -> bool {
+        self.unsent + self.readable == 0 && !self.is_blocked && !self.is_powered_off
+    }
+
+    pub(super) fn suspend_read(&mut self) {
+        self.missing_ms = None;
+    }
+
     pub(super) fn power_off(&mut self) {
         (self.unsent, self.is_powered_off) = (0, true);
     }
@@ -97,6 +110,17 @@ impl Connection {
             || (forward.is_reader_closed && (back.is_reader_closed || self.role.is_none()))
     }
 
+    /// Whether no bytes are in transit, and the last step saw no fault.
+    pub(super) fn is_idle(&self) -> bool {
+        self.silent_ms == 0 && self.pipes[0].is_idle() && self.pipes[1].is_idle()
+    }
+
+    /// Whether either direction is cut.
+    pub(super) fn is_cut(&self, is_cut: impl Fn(u32, u32) -> bool) -> bool {
+        let Pipe { from, to, .. } = self.pipes[0];
+        is_cut(from, to) || is_cut(to, from)
+    }
+
     pub(super) fn reset(&mut self) {
         self.is_reset = true;
         self.pipes.iter_mut().for_each(Pipe::wake);
@@ -104,7 +128,8 @@ impl Connection {
 
     /// Resets a connection that has lost bytes, once its link works. turmoil does not retransmit,
     /// so the shortest loss would otherwise last until the keepalive timeout.
-    /// Also applies the `TCP_USER_TIMEOUT` of dedicated connections. Call it every step.
+    /// Also applies the `TCP_USER_TIMEOUT` of dedicated connections. Call it in every step in which
+    /// the connection is not idle, or has a fault.
     pub(super) fn detect_loss(&mut self, ack_timeout_ms: Ms, is_cut: impl Fn(u32, u32) -> bool) {
         let mut is_lost = false;
         for pipe in self.pipes.iter_mut().filter(|pipe| pipe.unsent + pipe.readable > 0) {

@@ -6,9 +6,10 @@
 
 use std::collections::VecDeque;
 use std::io::Write;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kontiki_checks::check::Probe;
+use kontiki_checks::check::{Probe, ReplicaEvent};
 use kontiki_checks::history::{Call, ClientId, Ms, OpId, Outcome};
 use serde::{Deserialize, Serialize};
 
@@ -75,12 +76,17 @@ pub struct TimedEvent {
     pub event: Event,
 }
 
+impl TimedEvent {
+    fn to_json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("events are serializable")
+    }
+}
+
 /// The number of recent events retained for the report.
 const RECENT_MAX: usize = 4_000;
 
 #[derive(Default)]
 struct Inner {
-    now: Ms,
     hash: Fnv,
     count: u64,
     last: VecDeque<TimedEvent>,
@@ -93,35 +99,38 @@ struct Inner {
 
 /// Records the events of a run. Clones append to the same trace.
 #[derive(Clone, Default)]
-pub struct Trace(Arc<Mutex<Inner>>);
+pub struct Trace {
+    inner: Arc<Mutex<Inner>>,
+    /// Outside the lock, because every node's clock reads it.
+    now: Arc<AtomicU64>,
+}
 
 impl Trace {
     /// Creates a trace that also writes each event to `file`, one JSON object per line.
     pub fn into_file(file: impl Write + Send + 'static) -> Self {
         let inner = Inner { file: Some(Box::new(file)), ..Inner::default() };
-        Self(Arc::new(Mutex::new(inner)))
+        Self { inner: Arc::new(Mutex::new(inner)), now: Arc::default() }
     }
 
     /// Sets the current simulated time.
     pub fn set_now(&self, now: Ms) {
-        self.lock().now = now;
+        self.now.store(now, Ordering::Relaxed);
     }
 
     /// Returns the current simulated time.
     #[must_use]
     pub fn now(&self) -> Ms {
-        self.lock().now
+        self.now.load(Ordering::Relaxed)
     }
 
     /// Records an event at the current time.
     pub fn add(&self, event: Event) {
         let mut inner = self.lock();
-        let timed = TimedEvent { at: inner.now, event };
-        let line = serde_json::to_vec(&timed).expect("events are serializable");
-        inner.hash.add(&line);
+        let timed = TimedEvent { at: self.now(), event };
+        inner.hash.add_event(&timed);
         inner.count += 1;
         if let Some(file) = &mut inner.file {
-            let written = file.write_all(&line).and_then(|()| file.write_all(b"\n"));
+            let written = file.write_all(&timed.to_json()).and_then(|()| file.write_all(b"\n"));
             if let Err(error) = written {
                 inner.write_error.get_or_insert(error);
             }
@@ -168,16 +177,14 @@ impl Trace {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 fn is_timeline_event(event: &Event) -> bool {
     match event {
         Event::Fault { .. } | Event::Invoke { .. } | Event::Return { .. } => true,
-        Event::Probe(probe) => {
-            !matches!(probe.deed, kontiki_checks::check::ReplicaEvent::Applied { .. })
-        }
+        Event::Probe(probe) => !matches!(probe.deed, ReplicaEvent::Applied { .. }),
         Event::Message { .. } | Event::Log { .. } => false,
     }
 }
@@ -193,6 +200,28 @@ impl Default for Fnv {
 }
 
 impl Fnv {
+    /// The two most frequent kinds of events are hashed without the cost of serializing them.
+    fn add_event(&mut self, timed: &TimedEvent) {
+        if let Event::Message { from, to, bytes, crc } = &timed.event {
+            self.add(from.as_bytes());
+            self.add(to.as_bytes());
+            self.add_numbers(&[timed.at, *bytes as u64, u64::from(*crc)]);
+        } else if let Event::Probe(Probe { node, shard, replica, deed, .. }) = &timed.event
+            && let ReplicaEvent::Applied { index, term, entry, replies } = *deed
+        {
+            self.add_numbers(&[timed.at, u64::from(*node), u64::from(*shard), *replica]);
+            self.add_numbers(&[index, term, entry, replies]);
+        } else {
+            self.add(&timed.to_json());
+        }
+    }
+
+    fn add_numbers(&mut self, numbers: &[u64]) {
+        for number in numbers {
+            self.add(&number.to_le_bytes());
+        }
+    }
+
     /// Adds bytes to the hash.
     pub fn add(&mut self, bytes: &[u8]) {
         for byte in bytes {

@@ -54,6 +54,8 @@ const STDERR_LINES: usize = 100;
 const STDERR_LINE_CHARS: usize = 1_000;
 /// Interval between checks for cancellation and timeout.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A run has one thread, so glibc may keep all small blocks that it frees in that thread's cache.
+const MALLOC_TUNABLES: &str = "glibc.malloc.tcache_count=65535:glibc.malloc.top_pad=16777216";
 
 /// Spawns the child processes that run seeds.
 #[derive(Debug, Clone)]
@@ -91,6 +93,7 @@ impl Spawner {
         let stopwatch = Stopwatch::start();
         let mut command = Command::new(&self.program);
         command.args(&self.base_args).args(args.arguments());
+        command.env("GLIBC_TUNABLES", MALLOC_TUNABLES);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = match command.spawn() {
             Ok(child) => child,
