@@ -22,6 +22,8 @@ pub enum Mutant {
     ForgetProducersInSnapshot,
     /// A leader serves reads after its lease has expired.
     ServeOnExpiredLease,
+    /// The time for which a leader's process was paused does not count against its lease.
+    ExtendLeaseByPause,
     /// A follower keeps entries that conflict with the leader's instead of truncating them.
     SkipTruncation,
     /// After a restart, the last entry that was applied is applied again.

@@ -4,8 +4,9 @@
 //! Modules: `node` (one node), `net` (its connections), `clock` (its clock), `operator` (admin
 //! requests), `links` (network partitions), `health` (health checks), `dump` (disk contents),
 //! `logs` (log capture), `outages` (when nodes were down or cut off), `addresses` (peer address
-//! resolution), `capacity` (small disks), `payloads` (unreadable payloads), `clients` (their
-//! hosts), and `dialer`, `network` and `socket` (connections between nodes, and their bandwidth).
+//! resolution), `capacity` (small disks), `payloads` (unreadable payloads), `pause` (paused
+//! processes), `clients` (their hosts), and `dialer`, `network` and `socket` (connections between
+//! nodes, and their bandwidth).
 
 mod addresses;
 mod capacity;
@@ -21,6 +22,7 @@ mod network;
 mod node;
 mod operator;
 mod outages;
+mod pause;
 mod payloads;
 mod socket;
 
@@ -120,6 +122,8 @@ pub struct Cluster {
     links: links::Links,
     sim: Sim<'static>,
     down: BTreeMap<u32, Ms>,
+    /// The paused nodes, each with the number of its fault.
+    paused: BTreeMap<u32, (usize, pause::Pause)>,
     clients: clients::ClientHosts,
 }
 
@@ -159,6 +163,7 @@ impl Cluster {
             lingering: params.keeps_removed_nodes.then(Vec::new),
             links: links::Links::default(),
             down: BTreeMap::new(),
+            paused: BTreeMap::new(),
             clients: BTreeMap::new(),
             sim,
             trace,
@@ -186,6 +191,7 @@ impl Cluster {
         let now = self.sim.elapsed() + TICK;
         crate::entropy::set_now(now);
         self.trace.set_now(u64::try_from(now.as_millis()).expect("simulated time fits in u64"));
+        self.skip_paused_nodes();
         self.transmit();
         self.sim.step().map_err(|error| error.to_string())?;
         self.observe_outages();
@@ -287,6 +293,7 @@ impl Cluster {
             self.network.power_off(id);
         }
         self.nodes[&id].clear_process_state();
+        self.paused.remove(&id);
         self.sim.crash(name.as_str());
         let faults = self.nodes[&id].disk().faults();
         let unsynced = faults.unsynced();
@@ -386,6 +393,7 @@ impl Cluster {
             self.stop(node, StopMode::Killed);
         }
         self.repair_links();
+        self.paused.clear();
         for node in self.nodes.values() {
             node.clock.correct();
             node.set_stalled(false);

@@ -18,6 +18,7 @@ mod leases;
 mod members;
 mod order;
 mod partition;
+mod pause;
 mod rolling;
 mod scenario;
 
@@ -124,6 +125,7 @@ pub const KINDS: &[FaultKind] = &[
     order::LATE_FOLLOWERS,
     order::SLOW_HANDOVER,
     order::RETURNING_LEADER,
+    pause::PAUSE,
     SCENARIO,
 ];
 

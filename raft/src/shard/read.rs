@@ -75,9 +75,13 @@ impl Shard {
             let metrics = receiver.borrow_watched();
             (metrics.current_term, metrics.last_quorum_acked)
         };
+        let mut lease = self.0.links.lease();
+        if mutant::is(Mutant::ExtendLeaseByPause) {
+            lease += self.0.links.load.scheduling_delay();
+        }
         // `role` may be from an earlier term, so compare terms. A leader of a new term may not have
         // applied all committed entries yet.
-        term == role.term && acked.is_some_and(|acked| acked.elapsed() < self.0.links.lease())
+        term == role.term && acked.is_some_and(|acked| acked.elapsed() < lease)
     }
 
     /// Confirms leadership, by lease if it is valid and otherwise by ReadIndex. Then waits until
@@ -138,7 +142,8 @@ impl Shard {
         if self.0.progress.has_failed() {
             return Err(ReadError::Stopped);
         }
-        if mutant::is(Mutant::ServeOnExpiredLease) && self.lease_holds() {
+        let mutants = [Mutant::ServeOnExpiredLease, Mutant::ExtendLeaseByPause];
+        if mutants.into_iter().any(mutant::is) && self.lease_holds() {
             return Ok(self.applied());
         }
         // Check the leader lease again afterwards, because it may have expired meanwhile.

@@ -12,6 +12,7 @@ use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_state::catalog::{DiskId, FeatureRange, KAFKA_LISTENER, NodeSpec};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads, ReadLatency};
+use tokio::runtime::Handle;
 use tonic::transport::Server;
 
 use super::capacity::BoundedPayloads;
@@ -53,6 +54,8 @@ pub struct Node {
     /// The fatal error that this node has reported, if any. The simulator then stops the node's
     /// process.
     exit_reason: Mutex<Option<String>>,
+    /// The runtime of the running process.
+    runtime: Mutex<Option<Handle>>,
     /// The broker of the running process.
     broker: Mutex<Option<Broker>>,
     /// The payload store of the running process.
@@ -86,6 +89,7 @@ impl Node {
             id,
             clock: NodeClock::new(trace.clone()),
             exit_reason: Mutex::default(),
+            runtime: Mutex::default(),
             broker: Mutex::default(),
             payloads: Mutex::default(),
             disk: Mutex::default(),
@@ -162,6 +166,11 @@ impl Node {
         lock(&self.broker).clone()
     }
 
+    /// Returns the runtime of all of the node's tasks, if the node is running.
+    pub(super) fn runtime(&self) -> Option<Handle> {
+        lock(&self.runtime).clone()
+    }
+
     /// Takes the fatal error that the node has reported, if any.
     pub fn take_exit_reason(&self) -> Option<String> {
         lock(&self.exit_reason).take()
@@ -169,6 +178,7 @@ impl Node {
 
     /// Drops the broker and the fatal error of a stopped process.
     pub fn clear_process_state(&self) {
+        lock(&self.runtime).take();
         lock(&self.broker).take();
         lock(&self.payloads).take();
         lock(&self.exit_reason).take();
@@ -177,9 +187,13 @@ impl Node {
     /// Runs the node's process. After a fatal error, records it and waits for the harness to stop
     /// the process.
     pub async fn run_process(self: Arc<Self>) -> turmoil::Result {
-        if let Err(reason) = Box::pin(self.run()).await {
-            lock(&self.exit_reason).get_or_insert(reason);
-        }
+        *lock(&self.runtime) = Some(Handle::current());
+        // A pause holds back only spawned tasks.
+        tokio::spawn(async move {
+            if let Err(reason) = Box::pin(self.run()).await {
+                lock(&self.exit_reason).get_or_insert(reason);
+            }
+        });
         std::future::pending().await
     }
 

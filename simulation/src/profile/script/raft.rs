@@ -65,6 +65,11 @@ pub(super) const SCRIPTS: &[Script] = &[
         configure: |it| long_leases(it).with_fault("unheard-transfer"),
     },
     Script {
+        name: "script-pause",
+        mutants: &["extend-lease-by-pause"],
+        configure: |it| long_leases(it).with_fault("pause").with_work_ms(13_000),
+    },
+    Script {
         name: "script-clock-ahead",
         mutants: &["trust-own-clock"],
         configure: |it| {
