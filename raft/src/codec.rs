@@ -12,9 +12,9 @@ use kontiki_storage::payload::PayloadLocation;
 use openraft::impls::EmptyNode;
 
 use crate::types::{
-    AppendRequest, AppendResult, Command, Entry, EntryPayload, LeaderId, LogId, Membership,
-    Payload, Proposal, SnapshotMeta, StoredMembership, TransferRequest, Vote, VoteRequest,
-    VoteResponse, log_id,
+    AppendError, AppendRequest, AppendResult, Command, Entry, EntryPayload, LeaderId, LogId,
+    Membership, Payload, Proposal, SnapshotMeta, StoredMembership, TransferRequest, Vote,
+    VoteRequest, VoteResponse, log_id,
 };
 
 /// The format version of every message and row.
@@ -357,8 +357,8 @@ const APPENDED: u8 = 0;
 const CONFLICT: u8 = 1;
 const HIGHER_VOTE: u8 = 2;
 
+/// The format has no conflict hints, so the leader finds the matching entry by binary search.
 pub(crate) fn encode_append_result(result: &AppendResult) -> Bytes {
-    use openraft::raft::StreamAppendError::{Conflict, HigherVote};
     let mut out = BytesMut::with_capacity(32);
     out.put_u8(VERSION);
     match result {
@@ -366,11 +366,11 @@ pub(crate) fn encode_append_result(result: &AppendResult) -> Bytes {
             out.put_u8(APPENDED);
             put_log_id(&mut out, matching.as_ref());
         }
-        Err(Conflict(at)) => {
+        Err(AppendError::Conflict { log_id: at, hint: _ }) => {
             out.put_u8(CONFLICT);
             put_log_id(&mut out, Some(at));
         }
-        Err(HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             out.put_u8(HIGHER_VOTE);
             put_vote(&mut out, vote);
         }
@@ -379,16 +379,15 @@ pub(crate) fn encode_append_result(result: &AppendResult) -> Bytes {
 }
 
 pub(crate) fn decode_append_result(mut body: Bytes) -> Result<AppendResult> {
-    use openraft::raft::StreamAppendError::{Conflict, HigherVote};
     check_version(&mut body, "append response")?;
     match get_u8(&mut body, "append response")? {
         APPENDED => Ok(Ok(get_log_id(&mut body)?)),
         CONFLICT => {
             let at =
                 get_log_id(&mut body)?.ok_or(DecodeError::Truncated("append response.conflict"))?;
-            Ok(Err(Conflict(at)))
+            Ok(Err(AppendError::Conflict { log_id: at, hint: None }))
         }
-        HIGHER_VOTE => Ok(Err(HigherVote(get_vote(&mut body)?))),
+        HIGHER_VOTE => Ok(Err(AppendError::HigherVote(get_vote(&mut body)?))),
         other => Err(DecodeError::Unknown { what: "append response", value: u64::from(other) }),
     }
 }
@@ -398,15 +397,23 @@ pub(crate) fn encode_vote_request(request: &VoteRequest) -> Bytes {
     out.put_u8(VERSION);
     put_vote(&mut out, &request.vote);
     put_log_id(&mut out, request.last_log_id.as_ref());
-    out.put_u8(u8::from(request.leadership_transfer));
+    out.put_u8(u8::from(request.leadership_transfer_from.is_some()));
     out.freeze()
 }
 
-pub(crate) fn decode_vote_request(mut body: Bytes) -> Result<VoteRequest> {
+/// Decodes a vote request for the replica whose vote is `own`.
+///
+/// A flag marks a leadership transfer, but openraft needs the vote of the leader that authorized
+/// it. That is the only leader of the term before the candidate's. The flag is ignored unless the
+/// replica follows that leader, so a delayed transfer cannot override the lease of a later one.
+pub(crate) fn decode_vote_request(mut body: Bytes, own: Option<Vote>) -> Result<VoteRequest> {
     check_version(&mut body, "vote request")?;
     let vote = get_vote(&mut body)?;
     let mut request = VoteRequest::new(vote, get_log_id(&mut body)?);
-    request.leadership_transfer = get_flag(&mut body, "vote request.transfer")?;
+    let is_transfer = get_flag(&mut body, "vote request.transfer")?;
+    let previous_term = vote.leader_id.term.checked_sub(1);
+    request.leadership_transfer_from =
+        own.filter(|own| is_transfer && own.committed && Some(own.leader_id.term) == previous_term);
     Ok(request)
 }
 

@@ -137,7 +137,7 @@ impl Election {
         let is_supporter = state.supported_term == request.vote.leader_id.term
             && state.supporters.contains(&voter);
         // A leadership transfer has no pre-vote.
-        (is_supporter || request.leadership_transfer).then(|| {
+        (is_supporter || request.leadership_transfer_from.is_some()).then(|| {
             state.awaited += 1;
             AwaitedVote(self)
         })

@@ -64,7 +64,7 @@ impl VotePromise {
     /// because the leader has then given up its lease.
     pub(crate) fn forbids(&self, request: &VoteRequest) -> bool {
         let candidate = ReplicaId(request.vote.leader_id.voted_for);
-        !request.leadership_transfer && candidate != self.leader && !self.is_expired()
+        request.leadership_transfer_from.is_none() && candidate != self.leader && !self.is_expired()
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn learner_has(replica: ReplicaId, shard: ShardId, index: u64) -> boo
     let Some(raft) = groups.get(&(replica, shard)) else { return false };
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
-    let learners: Vec<u64> = metrics.membership_config.membership().learner_ids().collect();
+    let learners: Vec<u64> = metrics.membership_config.membership().non_write_voter_ids().collect();
     let matched = metrics.replication.iter().flatten();
     let mut of_learners = matched.filter(|(target, _)| learners.contains(target));
     of_learners.any(|(_, matched)| matched.is_some_and(|id| id.index >= index))

@@ -508,9 +508,7 @@ impl RaftNode {
             voters.iter().map(|replica| (replica.0, EmptyNode::default())).collect();
         match existing.0.raft.initialize(members).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
-                Err(ControlError::Rejected(error.to_string()))
-            }
+            Err(RaftError::APIError(error)) => Err(ControlError::Rejected(error.to_string())),
             // A replica that has halted had entries to apply, so it is initialized.
             Err(RaftError::Fatal(_)) if existing.halted_at().is_some() => Ok(()),
             Err(RaftError::Fatal(_)) => Err(ControlError::Stopped),

@@ -339,7 +339,7 @@ impl Options {
             // A restarted leader must win a new election. It may have lost entries that it had
             // replicated but not yet synced, and in the same term it would reuse their log ids.
             enable_leader_restore: Some(false),
-            backoff: "100ms".to_owned(),
+            backoff: Some("100ms".to_owned()),
             ..openraft::Config::default()
         }
     }

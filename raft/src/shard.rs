@@ -268,7 +268,7 @@ impl Shard {
             last: LogIndex(metrics.last_log_index.unwrap_or(0)),
             applied: self.applied(),
             voters,
-            learners: ids(membership.learner_ids().collect()),
+            learners: ids(membership.non_write_voter_ids().collect()),
             matched: matched
                 .map(|(id, at)| (ReplicaId(*id), LogIndex(at.as_ref().map_or(0, |at| at.index))))
                 .collect(),

@@ -21,15 +21,13 @@ use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::{PayloadRef, Payloads, SegmentPin};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Accounting, Error, Family, View, WriteBatch, range};
-use openraft::impls::EmptyNode;
 
 pub(crate) use self::reader::{RowReader, size, stored_payload};
 use crate::codec::{self, AppliedState};
 use crate::committer::CommitQueue;
-use crate::types::CommittedLeaderId;
+use crate::types::{CommittedLeaderId, Membership};
 
-pub(crate) type Snapshot =
-    openraft::storage::Snapshot<CommittedLeaderId, u64, EmptyNode, SnapshotData>;
+pub(crate) type Snapshot = openraft::storage::Snapshot<CommittedLeaderId, Membership, SnapshotData>;
 
 /// The data of a snapshot, on the sender or the receiver.
 pub(crate) enum SnapshotData {

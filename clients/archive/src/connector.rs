@@ -21,6 +21,7 @@ impl Connector {
     /// `bundle` is the value of `AWS_CA_BUNDLE`.
     pub(crate) fn new(bundle: Option<OsString>) -> Result<Self, Error> {
         // Fails only if a crypto provider is already installed.
+        #[expect(deprecated, reason = "ring merely lacks post-quantum algorithms")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let bundle = bundle.unwrap_or_default();
         let path = bundle.to_str().map_or_else(|| PathBuf::from(&bundle), |it| it.trim().into());

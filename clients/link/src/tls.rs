@@ -12,6 +12,7 @@ use toml::Spanned;
 use crate::Error;
 use crate::config::Loader;
 
+#[expect(deprecated, reason = "ring merely lacks post-quantum algorithms")]
 fn trusting(roots: RootCertStore) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()

@@ -71,17 +71,19 @@ fn append_request_sends_payloads_as_attachments() {
 
 #[test]
 fn results_votes_and_snapshot_metadata_round_trip() {
-    use openraft::raft::StreamAppendError::{Conflict, HigherVote};
+    use openraft::raft::AppendError::{Conflict, HigherVote};
     let vote = Vote { leader_id: LeaderId { term: 8, voted_for: 77 }, committed: false };
-    for result in
-        [Ok(None), Ok(Some(log_id(1, 2))), Err(Conflict(log_id(5, 6))), Err(HigherVote(vote))]
-    {
+    for result in [
+        Ok(None),
+        Ok(Some(log_id(1, 2))),
+        Err(Conflict { log_id: log_id(5, 6), hint: None }),
+        Err(HigherVote(vote)),
+    ] {
         let read = decode_append_result(encode_append_result(&result)).expect("just encoded");
         assert_eq!(read, result);
     }
-    let mut request = VoteRequest::new(vote, Some(log_id(7, 70)));
-    request.leadership_transfer = true;
-    assert_eq!(decode_vote_request(encode_vote_request(&request)), Ok(request));
+    let request = VoteRequest::new(vote, Some(log_id(7, 70)));
+    assert_eq!(decode_vote_request(encode_vote_request(&request), None), Ok(request));
     let response = VoteResponse::new(vote, None, true);
     assert_eq!(decode_vote_response(encode_vote_response(&response)), Ok(response));
     let transfer = TransferRequest::new(vote, 9, Some(log_id(1, 1)));

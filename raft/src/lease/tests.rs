@@ -62,7 +62,7 @@ async fn granted_after(disk: &Disk, promise_ms: u64, candidate: ReplicaId, trans
     let started = Instant::now();
     let node = start(disk, promise_ms).await;
     let mut request = VoteRequest::new(vote(9, candidate, false), None);
-    request.leadership_transfer = transfer;
+    request.leadership_transfer_from = transfer.then(|| Vote::new_committed(1, 1));
     let shard = node.shard(SHARD).unwrap();
     // openraft denies a vote request that arrives at the very instant it starts, so wait briefly.
     tokio::time::sleep(Duration::from_millis(1)).await;

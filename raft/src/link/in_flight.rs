@@ -45,8 +45,6 @@ impl InFlightAppends {
 
 #[cfg(test)]
 mod tests {
-    use openraft::raft::StreamAppendError;
-
     use super::*;
     use crate::types::{LogId, log_id};
 
@@ -81,7 +79,7 @@ mod tests {
         in_flight.on_sent(0);
         in_flight.on_sent(0);
         in_flight.on_response(Ok(Some(id(5))));
-        let rejection = Err(StreamAppendError::Conflict(id(5)));
+        let rejection = Err(crate::types::AppendError::Conflict { log_id: id(5), hint: None });
         in_flight.on_response(rejection.clone());
         assert_eq!(in_flight.pop_response(), Some(Ok(Some(id(5)))));
         assert_eq!(in_flight.pop_response(), Some(rejection));

@@ -16,9 +16,7 @@ use openraft::base::BoxFuture;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::impls::EmptyNode;
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, StreamAppendError, TransferLeaderResponse,
-};
+use openraft::raft::{SnapshotResponse, TransferLeaderResponse};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -35,7 +33,8 @@ use crate::snapshot::Snapshot;
 use crate::snapshot::SnapshotData;
 use crate::syncs::STALLED_ERROR;
 use crate::types::{
-    AppendRequest, AppendResult, LogId, TransferRequest, Types, Vote, VoteRequest, VoteResponse,
+    AppendError, AppendRequest, AppendResult, LogId, TransferRequest, Types, Vote, VoteRequest,
+    VoteResponse,
 };
 
 const TIMEOUT_ERROR: &str = "request timed out";
@@ -207,7 +206,9 @@ impl Network {
             snapshot::complete_follower(&self.factory, self.target, request.vote);
         }
         match codec::decode_append_result(response.body).map_err(|error| decode_error(&error))? {
-            Err(StreamAppendError::Conflict(missing)) if !mutant::is(Mutant::TrustOlderDisk) => {
+            Err(AppendError::Conflict { log_id: missing, .. })
+                if !mutant::is(Mutant::TrustOlderDisk) =>
+            {
                 Err(self.reverted(missing))
             }
             result => Ok(result),
@@ -242,7 +243,7 @@ impl Network {
     ) -> Result<AppendResult, RpcError> {
         match result {
             Ok(matched) => self.acknowledged.record(vote, matched),
-            Err(StreamAppendError::Conflict(missing))
+            Err(AppendError::Conflict { log_id: missing, .. })
                 if self.acknowledged.includes(vote, missing)
                     && !mutant::is(Mutant::TrustOlderDisk) =>
             {
@@ -258,7 +259,7 @@ impl Network {
                 let _ = Box::pin(self.append_once(heartbeat, self.factory.timeout)).await;
                 return Err(self.reverted(missing));
             }
-            Err(StreamAppendError::Conflict(_) | StreamAppendError::HigherVote(_)) => {}
+            Err(AppendError::Conflict { .. } | AppendError::HigherVote(_)) => {}
         }
         Ok(result)
     }
@@ -271,9 +272,8 @@ impl RaftNetworkV2<Types> for Network {
         &mut self,
         rpc: AppendRequest,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RpcError> {
-        let result = self.append_once(rpc, self.factory.timeout).await?;
-        Ok(result.into())
+    ) -> Result<AppendResult, RpcError> {
+        self.append_once(rpc, self.factory.timeout).await
     }
 
     fn stream_append<'s, S>(

@@ -17,7 +17,6 @@ use kontiki_proto::node::{
     ReadPayloadRequest, ReadPayloadResponse, SnapshotDone, SnapshotPart,
 };
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
-use openraft::raft::{AppendEntriesResponse, StreamAppendError};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -33,7 +32,7 @@ use crate::snapshot::ReceiveError;
 use crate::snapshot::Snapshot;
 use crate::syncs;
 use crate::types::{
-    AppendRequest, AppendResult, SnapshotMeta, SpaceNeed, Types, Vote, append_need,
+    AppendError, AppendRequest, AppendResult, SnapshotMeta, SpaceNeed, Vote, append_need,
 };
 
 /// The time that a peer may take to send its `Hello`.
@@ -495,15 +494,6 @@ async fn append(shard: Shard, mut request: AppendRequest, is_heartbeat: bool) ->
         }
         request.leader_commit = None;
     }
-    let prev = request.prev_log_id;
-    let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-    Ok(append_entries(&shard, request).await?.into_stream_result(prev, last))
-}
-
-pub(super) async fn append_entries(
-    shard: &Shard,
-    request: AppendRequest,
-) -> Result<AppendEntriesResponse<Types>, String> {
     shard.append(request).await.map_err(|error| error.to_string())
 }
 
@@ -535,7 +525,7 @@ async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame, connection: W
         result = append(shard.clone(), request, true) => result,
         Some(result) = early, if !node.is_disk_stalled() => Ok(result),
     };
-    if matches!(result, Ok(Err(StreamAppendError::Conflict(_))))
+    if matches!(result, Ok(Err(AppendError::Conflict { .. })))
         && !mutant::is(Mutant::TrustOlderDisk)
     {
         reversion::quarantine(shard, node.commits().clone());
@@ -550,7 +540,7 @@ async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame, connection: W
 }
 
 async fn vote(shard: Shard, frame: Frame, pre: bool) -> Frame {
-    let request = match codec::decode_vote_request(frame.body.clone()) {
+    let request = match codec::decode_vote_request(frame.body.clone(), shard.0.log.vote()) {
         Ok(request) => request,
         Err(reason) => return error_response(&frame, &reason.to_string()),
     };

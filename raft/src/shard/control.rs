@@ -8,7 +8,6 @@ use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::impls::EmptyNode;
-use openraft::raft::AppendEntriesResponse;
 use openraft::{AsyncRuntime as _, ChangeMembers, Precondition};
 use tokio::time::{Instant, timeout_at};
 
@@ -78,7 +77,7 @@ impl Shard {
     pub(crate) async fn append(
         &self,
         request: AppendRequest,
-    ) -> Result<AppendEntriesResponse<Types>, RaftError<Types>> {
+    ) -> Result<AppendResult, RaftError<Types>> {
         let entries = request.entries.iter().map(|entry| entry.log_id);
         let named = entries.chain(request.prev_log_id).chain(request.leader_commit);
         if reversion::halt_if_leader_reverted(self, request.vote, named) {

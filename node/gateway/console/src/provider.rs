@@ -115,6 +115,7 @@ impl Provider {
         };
         let issuer = it.issuer.clone().unwrap_or_default();
         // reqwest panics without a default provider. An error means that there is one already.
+        #[expect(deprecated, reason = "ring merely lacks post-quantum algorithms")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         // Logins are rare, and a code cannot be sent again if an idle connection has failed.
         let mut client = Client::builder()

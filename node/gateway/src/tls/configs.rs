@@ -52,6 +52,7 @@ impl TlsConfigs {
     }
 }
 
+#[expect(deprecated, reason = "ring merely lacks post-quantum algorithms")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

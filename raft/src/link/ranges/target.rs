@@ -7,7 +7,6 @@ use kontiki_storage::engine::KeyRange;
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::range::{self, Comparison, Summary};
 use kontiki_storage::{Error, Family, WriteBatch, blocking};
-use openraft::raft::AppendEntriesResponse;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
@@ -20,7 +19,7 @@ use crate::node::RaftNode;
 use crate::salvage::purge_applied;
 use crate::shard::Shard;
 use crate::snapshot::{self, Snapshot, SnapshotData, checksum};
-use crate::types::{AppendRequest, SpaceNeed, Vote};
+use crate::types::{AppendError, AppendRequest, SpaceNeed, Vote};
 
 /// Fetched rows are stored, with one sync, once they total this many bytes.
 const STORE_BYTES: u64 = 8 << 20;
@@ -79,17 +78,15 @@ async fn receive_and_install(
         leader_commit: None,
     };
     let unavailable = |error: String| Status::unavailable(error);
-    match crate::link::server::append_entries(&shard, probe).await.map_err(unavailable)? {
-        AppendEntriesResponse::HigherVote(higher) => return Ok(higher),
-        AppendEntriesResponse::Conflict => {}
+    match shard.append(probe).await.map_err(|error| unavailable(error.to_string()))? {
+        Err(AppendError::HigherVote(higher)) => return Ok(higher),
+        Err(AppendError::Conflict { .. }) => {}
         // This replica can apply its own log, which may have entries that an election needs.
-        AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)
-            if !progress.is_incomplete() =>
-        {
+        Ok(_) if !progress.is_incomplete() => {
             return Ok(vote);
         }
         // A new leader may need this replica to commit, and has no later snapshot until then.
-        AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => {
+        Ok(_) => {
             check_log_follows(&shard, &applied)?;
         }
     }

@@ -81,6 +81,7 @@ fn over_http(
 ) -> anyhow::Result<opentelemetry_otlp::SpanExporter> {
     // Without a default provider, reqwest panics even for plain HTTP. An error means that there is
     // one already.
+    #[expect(deprecated, reason = "ring merely lacks post-quantum algorithms")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     // As with gRPC, only the collector gets the headers, which can be credentials.
     let mut client = reqwest::blocking::Client::builder()
