@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kontiki_state::Rejection;
-use kontiki_state::catalog::{self, Catalog, FeatureLevel};
+use kontiki_state::catalog::{self, Catalog, FeatureLevel, LevelTooLow};
 use kontiki_state::restore::{BackupId, QueueEnds, RestoreCommand, RestoreStatus};
 use kontiki_state::shard::{self, decode_outcome};
 use kontiki_state::{group, partition, queue, transaction};
@@ -10,7 +10,7 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::boxed;
-use crate::error::{Error, Kind};
+use crate::error::{Code, Error, Kind};
 use crate::moves::Followed;
 use crate::node::Node;
 use crate::route::{ProposalFuture, Router};
@@ -58,16 +58,22 @@ impl Node {
     /// # Errors
     /// As [`check_level`](Self::check_level).
     pub fn require_level(&self, needed: FeatureLevel, feature: &str) -> Result<(), Error> {
-        self.check_level(|level| {
-            let detail = || {
-                format!(
-                    "{feature} requires feature level {needed}, but the cluster is at {level}: \
-                     upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-                )
-            };
-            let error = || Error::new(Kind::Conflict, crate::Code::UNSUPPORTED, detail());
-            if level < needed { Err(error()) } else { Ok(()) }
-        })
+        self.check_level(|level| level.require(needed, feature))
+    }
+
+    /// Like [`require_level`](Self::require_level), for the calls that report a level that is too
+    /// low as an invalid request with this code.
+    ///
+    /// # Errors
+    /// As [`check_level`](Self::check_level).
+    pub fn validate_level(
+        &self,
+        needed: FeatureLevel,
+        feature: &str,
+        code: Code,
+    ) -> Result<(), Error> {
+        let invalid = |error: LevelTooLow| Error::new(Kind::Invalid, code, error.to_string());
+        self.check_level(|level| level.require(needed, feature).map_err(invalid))
     }
 
     /// Returns the cluster's feature level, for data shards to adopt. Returns `None` if some nodes

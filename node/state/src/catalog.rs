@@ -71,7 +71,7 @@ pub use self::subscription::{
     SharePartition, Start, Subscription,
 };
 pub use self::topic::{PartitionPlacement, RequestId, Topic, TopicState, collision_key};
-pub use crate::level::{FeatureLevel, FeatureRange};
+pub use crate::level::{FeatureLevel, FeatureRange, LevelTooLow};
 pub use crate::name::{
     NAME_LENGTH_MAX, check_long_name, check_text, validate_name, validate_new, validate_queue_name,
 };

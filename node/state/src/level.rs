@@ -4,6 +4,8 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
+use crate::rejection::Rejection;
+
 /// A cluster-wide version number that determines which commands and fields may be used. An operator
 /// raises it once every node supports the new level. It never decreases.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -234,6 +236,38 @@ impl FeatureLevel {
     pub const AWAITED_RECORDS: Self = Self(11);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(11);
+
+    /// The advice in every message about a level that is too low.
+    pub const RAISE_ADVICE: &str =
+        "upgrade all nodes, then run `kontiki cluster raise-feature-level`";
+
+    /// Checks that a cluster at this level has `feature`, such as "a mirror".
+    ///
+    /// # Errors
+    /// The level is below `needed`.
+    pub fn require(self, needed: Self, feature: impl fmt::Display) -> Result<(), LevelTooLow> {
+        if self >= needed {
+            return Ok(());
+        }
+        Err(LevelTooLow { feature: feature.to_string(), needed, current: self })
+    }
+}
+
+/// A request needs a higher feature level. Each protocol reports it with its own error code.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}", Rejection::from(self.clone()))]
+pub struct LevelTooLow {
+    pub(crate) feature: String,
+    pub(crate) needed: FeatureLevel,
+    pub(crate) current: FeatureLevel,
+}
+
+/// The message has the form of an invalid argument, because older nodes must decode the rejection.
+impl From<LevelTooLow> for Rejection {
+    fn from(LevelTooLow { feature, needed, current }: LevelTooLow) -> Self {
+        let expected = format!("at least {needed} for {feature}: {}", FeatureLevel::RAISE_ADVICE);
+        Self::invalid("the cluster's feature level", current, &expected)
+    }
 }
 
 impl fmt::Display for FeatureLevel {

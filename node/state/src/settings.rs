@@ -413,22 +413,15 @@ impl Overrides {
     /// # Errors
     /// [`Rejection::InvalidArgument`] for the first setting that needs a higher level.
     pub fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
-        if !self.kafka_configs.is_empty() && level < FeatureLevel::KAFKA_ADMIN {
-            let expected = format!(
-                "at least {} to store Kafka configs: upgrade all nodes and raise the feature level",
-                FeatureLevel::KAFKA_ADMIN
-            );
-            return Err(Rejection::invalid("the cluster's feature level", level, &expected));
+        if !self.kafka_configs.is_empty() {
+            level.require(FeatureLevel::KAFKA_ADMIN, "storing Kafka configs")?;
         }
         let policy = self.cleanup_policy.map(|it| (SettingName::CleanupPolicy, it.level()));
         let set = SettingName::ALL.into_iter().filter(|name| self.is_set(*name));
-        let mut all = policy.into_iter().chain(set.map(|name| (name, name.level())));
-        let Some((name, needed)) = all.find(|(_, needed)| level < *needed) else { return Ok(()) };
-        let expected = format!(
-            "at least {needed} for this value of {name}: upgrade all nodes and raise the feature \
-             level"
-        );
-        Err(Rejection::invalid("the cluster's feature level", level, &expected))
+        for (name, needed) in policy.into_iter().chain(set.map(|name| (name, name.level()))) {
+            level.require(needed, format_args!("this value of {name}"))?;
+        }
+        Ok(())
     }
 }
 

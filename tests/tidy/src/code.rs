@@ -166,6 +166,32 @@ pub fn banned(sources: &[Source]) -> Vec<Finding> {
     findings
 }
 
+/// Finds messages of the server that ask for a higher feature level in their own words.
+#[must_use]
+pub fn level_advice(sources: &[Source]) -> Vec<Finding> {
+    const PHRASES: [&str; 6] = [
+        "raise-feature-level",
+        "upgrade all",
+        "require feature level",
+        "requires feature level",
+        "need feature level",
+        "needs feature level",
+    ];
+    const ALLOWED: &[&str] = &["node/state/src/level.rs", "node/cli"];
+    let is_checked = |it: &&Source| it.path.starts_with("node") && !is_allowed(&it.path, ALLOWED);
+    let mut findings = Vec::new();
+    for source in sources.iter().filter(is_checked) {
+        for (number, line) in source.non_test_lines() {
+            let text = line.text.replace(&line.comment, "").to_lowercase();
+            if PHRASES.iter().any(|phrase| text.contains(phrase)) {
+                let message = "use `FeatureLevel::require`, or `RAISE_ADVICE` if nothing fails";
+                findings.push(Finding::new(&source.path, number, message));
+            }
+        }
+    }
+    findings
+}
+
 /// Returns whether a line is `total = total.saturating_sub(..)`, except for a remaining budget.
 fn saturates_total(code: &str) -> bool {
     let Some((target, value)) = code.trim().split_once(" = ") else { return false };
@@ -278,6 +304,15 @@ mod tests {
         let code = "//! x\n*left = left.saturating_sub(1);\na.bytes = a.bytes.saturating_sub(1);\n";
         let found = banned(&source("node/state/src/a.rs", code));
         assert_eq!(found.iter().map(|it| it.line).collect::<Vec<_>>(), [3]);
+    }
+
+    #[test]
+    fn only_the_level_check_advises_a_raise() {
+        let code = "// Requires feature level 9.\nfail(\"this requires feature level 9\");\n";
+        let lines =
+            |path| Vec::from_iter(level_advice(&source(path, code)).iter().map(|it| it.line));
+        assert_eq!(lines("node/broker/src/a.rs"), [2]);
+        assert_eq!(lines("node/state/src/level.rs"), [0; 0]);
     }
 
     #[test]

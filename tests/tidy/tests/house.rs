@@ -46,6 +46,11 @@ fn non_test_code_contains_no_banned_fragments() {
 }
 
 #[test]
+fn one_check_asks_for_a_higher_feature_level() {
+    report(code::level_advice(&REPOSITORY.sources));
+}
+
+#[test]
 fn every_unsafe_has_a_safety_comment() {
     report(code::unexplained_unsafe(&REPOSITORY.sources));
 }

@@ -9,7 +9,7 @@ use kontiki_events::request::{
     Append, AppendOutcome, Expected, LimitChanges, Page, Poll, Polled, Read, StreamRow, Writer,
 };
 use kontiki_events::{Turn, conflict_error, has_rules, limits_in, store_name};
-use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
+use kontiki_shards::{Code, Error, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
 
@@ -227,15 +227,10 @@ impl Session {
 
     /// Refuses access rules that would not be enforced.
     fn check_rules_level(&self, metadata: &[u8]) -> Result<(), Error> {
-        let level = FeatureLevel::STREAM_RULES;
-        if self.has_feature_level(level) || !self.caller.auth.is_enabled() || !has_rules(metadata) {
+        if !self.caller.auth.is_enabled() || !has_rules(metadata) {
             return Ok(());
         }
-        let detail = format!(
-            "$acl in stream metadata requires feature level {level}: upgrade all nodes, then run \
-             `kontiki cluster raise-feature-level`"
-        );
-        Err(Error::new(ErrorKind::Conflict, Code::UNSUPPORTED, detail))
+        self.services.node.require_level(FeatureLevel::STREAM_RULES, "$acl in stream metadata")
     }
 
     /// Starts a call that alters or deletes a stream.

@@ -208,6 +208,12 @@ impl Session {
         self.services.node.supports(level)
     }
 
+    /// Returns the cluster's feature level, as far as this node knows.
+    #[must_use]
+    pub fn feature_level(&self) -> FeatureLevel {
+        self.services.node.feature_level()
+    }
+
     /// Whether an AMQP declaration puts this queue of another protocol under policies.
     #[must_use]
     pub fn is_adoptable(&self, queue: u64) -> bool {
@@ -223,17 +229,11 @@ impl Session {
 
     /// Rejects a form of definition that nodes of earlier releases would misread.
     pub(super) fn check_definitions_level(&self, what: &str) -> Result<(), Error> {
-        let needed = FeatureLevel::RABBITMQ_DEFINITIONS;
-        self.services.node.check_level(|current| {
-            if current >= needed {
-                return Ok(());
-            }
-            let detail = format!(
-                "{what} requires feature level {needed}, but the cluster is at {current}: upgrade \
-                 all nodes, then run `kontiki cluster raise-feature-level`"
-            );
-            Err(Error::new(kontiki_shards::Kind::Invalid, Code::UNSUPPORTED, detail))
-        })
+        self.services.node.validate_level(
+            FeatureLevel::RABBITMQ_DEFINITIONS,
+            what,
+            Code::UNSUPPORTED,
+        )
     }
 
     async fn change_parameters(&self, command: Command) -> Result<(), Error> {

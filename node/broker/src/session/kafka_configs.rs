@@ -2,7 +2,7 @@
 
 use kontiki_access::{Kind, Right};
 use kontiki_shards::options::GroupOptions;
-use kontiki_shards::{Code, Error, Kind as ErrorKind, RetryPolicy, boxed};
+use kontiki_shards::{Error, RetryPolicy, boxed};
 use kontiki_state::catalog::configs::{ConfigChanges, ConfigResource, Configs};
 use kontiki_state::catalog::kafka::KafkaCommand;
 use kontiki_state::catalog::{Command, FeatureLevel};
@@ -77,17 +77,11 @@ impl Session {
             // Checks the name.
             self.services.groups.shard_of(name)?;
         }
-        let needed = FeatureLevel::KAFKA_CONFIGS;
-        let is_supported = node.supports(needed);
-        if !is_supported && changes.values().any(Option::is_some) {
-            let detail = format!(
-                "setting configs of groups and brokers requires feature level {needed}: upgrade \
-                 all nodes, then run `kontiki cluster raise-feature-level`"
-            );
-            return Err(Error::new(ErrorKind::Conflict, Code::UNSUPPORTED, detail));
+        if changes.values().any(Option::is_some) {
+            node.require_level(FeatureLevel::KAFKA_CONFIGS, "configs of groups and brokers")?;
         }
         // Below the feature level, there is nothing to delete.
-        if !is_supported || validate_only || changes.is_empty() {
+        if !node.supports(FeatureLevel::KAFKA_CONFIGS) || validate_only || changes.is_empty() {
             return Ok(());
         }
         let command = KafkaCommand::AlterConfigs { resource, name: name.to_owned(), changes };

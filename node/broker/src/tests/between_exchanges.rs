@@ -76,8 +76,7 @@ async fn filters_between_exchanges_require_feature_level_2() {
     }
     let error = try_bind(&old).await.expect_err("at level 1");
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code(3)));
-    assert!(error.detail.contains("at feature level 1: "), "{error}");
-    assert!(error.detail.contains("raise the feature level to 2"), "{error}");
+    assert!(error.detail.contains("feature level is 1, expected at least 2 "), "{error}");
     let error = old.session.raise_feature_level(None).await.expect_err("an old node");
     assert_eq!((error.kind, error.code), (Kind::Conflict, Code(207)));
     assert!(error.detail.starts_with("node 1 supports feature levels 1 to 1"), "{error}");

@@ -29,14 +29,8 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 /// Refuses what nodes without [`FeatureLevel::OWNED_DEFINITIONS`] cannot store.
 pub(crate) fn require_level(what: &str, catalog: &Catalog) -> Result<(), Refusal> {
-    let needed = FeatureLevel::OWNED_DEFINITIONS;
-    if catalog.cluster().is_some_and(|cluster| cluster.feature_level >= needed) {
-        return Ok(());
-    }
-    Err(invalid(format!(
-        "{what} needs feature level {needed}: upgrade all nodes, then run `kontiki cluster \
-         raise-feature-level`"
-    )))
+    let level = catalog.cluster().map_or(FeatureLevel::OLDEST, |cluster| cluster.feature_level);
+    level.require(FeatureLevel::OWNED_DEFINITIONS, what).map_err(|it| invalid(it.to_string()))
 }
 
 /// Returns a member of the AMQP declaration in `labels`, or null.

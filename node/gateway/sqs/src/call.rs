@@ -57,13 +57,8 @@ impl<'a> RequestContext<'a> {
 
     /// Like [`check_level`](Self::check_level), for a value that may need any level.
     pub(crate) fn require_level(&self, needed: Option<FeatureLevel>) -> Result<(), String> {
-        let Some(needed) = needed.filter(|level| !self.session.has_feature_level(*level)) else {
-            return Ok(());
-        };
-        Err(format!(
-            "Requires feature level {needed}: upgrade all nodes, then run `kontiki cluster \
-             raise-feature-level`"
-        ))
+        let Some(needed) = needed else { return Ok(()) };
+        self.session.feature_level().require(needed, "this value").map_err(|it| it.to_string())
     }
 
     /// Returns the scheme and host that the client used to reach this node.

@@ -20,6 +20,8 @@ use crate::password::Scheme;
 use crate::rate_limit::RateLimit;
 use crate::{acls, rules};
 
+const FEATURE: &str = "changing Kafka ACLs, SCRAM credentials and client quotas";
+
 /// Kafka's name for the user of an unauthenticated client.
 pub const ANONYMOUS: &str = "ANONYMOUS";
 /// Maximum number of ACLs in one command.
@@ -195,7 +197,7 @@ impl Authenticator {
             return Err(Error::invalid("client id length", id.len(), &expected));
         }
         if validate_only {
-            return self.node().check_level(check_level);
+            return self.node().require_level(FeatureLevel::KAFKA_ADMIN, FEATURE);
         }
         self.propose_kafka(KafkaCommand::AlterClientQuota { entity, changes }).await
     }
@@ -220,21 +222,8 @@ impl Authenticator {
     }
 
     async fn propose_kafka(&self, command: KafkaCommand) -> Result<(), Error> {
-        self.node().check_level(check_level)?;
+        self.node().require_level(FeatureLevel::KAFKA_ADMIN, FEATURE)?;
         // Boxed, to keep the futures of the callers small.
         Box::pin(self.propose_change(Command::Kafka(Box::new(command)))).await
     }
-}
-
-fn check_level(current: FeatureLevel) -> Result<(), Error> {
-    let needed = FeatureLevel::KAFKA_ADMIN;
-    if current >= needed {
-        return Ok(());
-    }
-    let detail = format!(
-        "changing Kafka ACLs, SCRAM credentials and client quotas requires feature level {needed}, \
-         but the cluster is at {current}: upgrade all nodes, then run `kontiki cluster \
-         raise-feature-level`"
-    );
-    Err(Error::new(ErrorKind::Conflict, Code::UNSUPPORTED, detail))
 }

@@ -70,23 +70,15 @@ fn pattern(names: &ResourceNames) -> String {
 
 /// Rejects a rule that the nodes of an older release could not decode.
 pub(crate) fn check_level(rule: &Rule, current: FeatureLevel) -> Result<(), Error> {
-    let newer =
-        [(Kind::Transaction, FeatureLevel::TRANSACTIONS), (Kind::Subject, FeatureLevel::SCHEMAS)];
-    let is_too_new =
-        |(kind, needed): &(Kind, FeatureLevel)| rule.kind == Some(*kind) && current < *needed;
-    let browses = rule.rights != Rights::ALL && rule.rights.has(Right::Browse);
-    let (subject, needed) = match newer.into_iter().find(is_too_new) {
-        Some((kind, needed)) => (format!("{kind}s"), needed),
-        None if browses && current < FeatureLevel::BROWSING => {
-            ("browsing".to_owned(), FeatureLevel::BROWSING)
-        }
-        None => return Ok(()),
-    };
-    let detail = format!(
-        "rules for {subject} require feature level {needed}, but the cluster is at {current}: \
-         upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-    );
-    Err(Error::new(ErrorKind::Conflict, Code::UNSUPPORTED, detail))
+    if rule.kind == Some(Kind::Transaction) {
+        current.require(FeatureLevel::TRANSACTIONS, "rules for transactions")?;
+    } else if rule.kind == Some(Kind::Subject) {
+        current.require(FeatureLevel::SCHEMAS, "rules for subjects")?;
+    }
+    if rule.rights != Rights::ALL && rule.rights.has(Right::Browse) {
+        current.require(FeatureLevel::BROWSING, "rules for browsing")?;
+    }
+    Ok(())
 }
 
 /// Rejects a deny rule that would have no effect because it can never match. `exists` returns

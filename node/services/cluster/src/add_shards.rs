@@ -170,13 +170,8 @@ fn plan_request(
     let cluster = catalog.cluster().ok_or_else(Error::not_ready)?;
     let active = catalog.nodes().filter(|node| node.state == NodeState::Active).count();
     let total = request.resolve(cluster.shard_count, active)?;
-    let (current, needed) = (cluster.feature_level, FeatureLevel::ADD_SHARDS);
-    if total > cluster.shard_count && current < needed {
-        let detail = format!(
-            "adding shards requires feature level {needed}, but the cluster is at {current}: \
-             upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-        );
-        return Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail));
+    if total > cluster.shard_count {
+        cluster.feature_level.require(FeatureLevel::ADD_SHARDS, "adding shards")?;
     }
     Ok(AddedShards { total, shards: plan::plan_shards(catalog, total, unavailable) })
 }

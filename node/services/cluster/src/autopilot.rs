@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use kontiki_proto::node::status_response::WaitingMove;
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::{
     AutopilotMode, Catalog, Command, FeatureLevel, NodeState, Outage, plan,
 };
@@ -57,16 +57,12 @@ impl Cluster {
     pub async fn set_autopilot(&self, mode: AutopilotMode) -> Result<(), Error> {
         let node = &self.0.shards;
         node.catalog_barrier(node.default_deadline()).await?;
-        let (needed, current) = (FeatureLevel::AUTOPILOT, node.feature_level());
-        if current >= needed {
+        if mode != AutopilotMode::Off {
+            node.require_level(FeatureLevel::AUTOPILOT, "the autopilot")?;
+        }
+        if node.supports(FeatureLevel::AUTOPILOT) {
             self.propose(Command::SetAutopilot(mode)).await?;
             node.sync_catalog_all().await;
-        } else if mode != AutopilotMode::Off {
-            let detail = format!(
-                "the autopilot requires feature level {needed}, but the cluster is at {current}: \
-                 upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-            );
-            return Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail));
         }
         Ok(())
     }

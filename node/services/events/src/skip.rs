@@ -28,7 +28,7 @@ pub use self::plan::Plan;
 /// The batch is not lost, the feature level is too low, or the leader does not respond in time.
 #[boxed]
 pub async fn request(node: &Node, at: PartitionLocation, offset: u64) -> Result<Skipped, Error> {
-    node.check_level(check_level)?;
+    node.require_level(FeatureLevel::LOST_BATCHES, "skipping a batch")?;
     let request = call::SkipDamaged(at.partition.0, offset);
     Ok(node.read_partition(at, request, node.default_deadline()).await?.0)
 }
@@ -86,16 +86,4 @@ fn not_lost(offset: Offset, reason: &str) -> Error {
          batches"
     );
     Error::new(Kind::Conflict, Code::BATCH_NOT_LOST, detail)
-}
-
-fn check_level(current: FeatureLevel) -> Result<(), Error> {
-    let needed = FeatureLevel::LOST_BATCHES;
-    if current >= needed {
-        return Ok(());
-    }
-    let detail = format!(
-        "skipping a batch requires feature level {needed}, but the cluster is at {current}: \
-         upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-    );
-    Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
 }

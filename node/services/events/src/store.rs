@@ -79,15 +79,8 @@ impl Events {
 }
 
 fn find(catalog: &Catalog, name: &str) -> Result<Store, Error> {
-    let current = catalog.cluster().ok_or_else(Error::not_ready)?.feature_level;
-    let needed = FeatureLevel::EVENTS;
-    if current < needed {
-        let detail = format!(
-            "event stores require feature level {needed}, but the cluster is at {current}: upgrade \
-             all nodes, then run `kontiki cluster raise-feature-level`"
-        );
-        return Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail));
-    }
+    let level = catalog.cluster().ok_or_else(Error::not_ready)?.feature_level;
+    level.require(FeatureLevel::EVENTS, "event stores")?;
     let topic = catalog.topic_named(name).ok_or_else(|| {
         let detail = format!(
             "event store {name:?} does not exist: create it with `kontiki event create-store`, or \

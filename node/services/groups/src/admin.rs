@@ -10,7 +10,6 @@ use kontiki_storage::id::ShardId;
 
 use crate::Groups;
 use crate::coordinator::GroupDescription;
-use crate::error::check_feature_level;
 use crate::request::{Delete, Describe, EnsureShare, List};
 
 /// One page of a list of groups.
@@ -113,7 +112,7 @@ impl Groups {
     /// # Errors
     /// The feature level is too low, or the name too long.
     pub fn check_share(&self, group: &str) -> Result<(), Error> {
-        check_feature_level(&self.node, "share groups", FeatureLevel::SHARE_GROUPS)?;
+        self.node.require_level(FeatureLevel::SHARE_GROUPS, "share groups")?;
         // Every node keeps the name in memory for each partition of the group.
         if group.len() > SHORT_NAME_BYTES_MAX {
             let expected = format!("1 to {SHORT_NAME_BYTES_MAX} bytes");

@@ -1,7 +1,6 @@
 //! Client-facing errors for consumer groups.
 
-use kontiki_shards::{Code, Error, Kind, Node};
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_shards::{Code, Error, Kind};
 
 use crate::coordinator::GroupRejection;
 
@@ -10,8 +9,7 @@ const NOT_ASSIGNED: &str = "a partition is not assigned to this member, or was r
 
 const OTHER_PROTOCOL: &str = "the existing members use a different group protocol or assignment \
                               strategy: use the same one, or a different group (Kafka consumers \
-                              can mix protocols from feature level 8: see `kontiki cluster \
-                              raise-feature-level`)";
+                              can mix protocols from feature level 8)";
 
 /// Converts a coordinator's rejection into the error that the client receives.
 pub(crate) fn rejection_error(group: &str, rejection: GroupRejection) -> Error {
@@ -95,23 +93,4 @@ pub(crate) fn subscribed_to(group: &str, topic: &str) -> Error {
          delete the topic's offsets"
     );
     Error::new(Kind::Conflict, Code::GROUP_SUBSCRIBED, detail)
-}
-
-/// Fails if the cluster's feature level is below `needed`. `features` names, in the plural, the
-/// features that need it.
-pub(crate) fn check_feature_level(
-    node: &Node,
-    features: &str,
-    needed: FeatureLevel,
-) -> Result<(), Error> {
-    node.check_level(|current| {
-        if current >= needed {
-            return Ok(());
-        }
-        let detail = format!(
-            "{features} require feature level {needed}, but the cluster is at {current}: upgrade \
-             all nodes, then run `kontiki cluster raise-feature-level`"
-        );
-        Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
-    })
 }

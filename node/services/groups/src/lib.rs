@@ -130,24 +130,15 @@ impl Groups {
             return Err(Error::invalid("the length of the group name", name.len(), &expected));
         }
         if name.len() > group::SHORT_NAME_BYTES_MAX {
-            self.node.check_level(|level| check_long_name(name, level))?;
+            let feature = "a group name of more than 255 bytes";
+            self.node.validate_level(
+                FeatureLevel::LONG_GROUP_NAMES,
+                feature,
+                kontiki_shards::Code::INVALID_FIELD,
+            )?;
         }
         let shards =
             self.node.catalog.read(|catalog| catalog.cluster().map(Cluster::hashed_shards));
         Ok(group::shard_of(name, shards.ok_or_else(Error::not_ready)?))
     }
-}
-
-/// Refuses a long name while older nodes could not store it.
-fn check_long_name(name: &str, level: FeatureLevel) -> Result<(), Error> {
-    let needed = FeatureLevel::LONG_GROUP_NAMES;
-    if level >= needed {
-        return Ok(());
-    }
-    let expected = format!(
-        "1 to {} bytes below feature level {needed}: upgrade all nodes, then run `kontiki cluster \
-         raise-feature-level`",
-        group::SHORT_NAME_BYTES_MAX
-    );
-    Err(Error::invalid("the length of the group name", name.len(), &expected))
 }

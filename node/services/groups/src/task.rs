@@ -25,7 +25,7 @@ use crate::coordinator::{
     Committer, Coordinator, CoordinatorRequest, CoordinatorResponse, Environment, GroupKind,
     GroupRejection, Limits, Partitions, Step, StoredGroup, Token,
 };
-use crate::error::{check_feature_level, rejection_error, unknown_group};
+use crate::error::{rejection_error, unknown_group};
 use crate::offsets::Offset;
 use crate::request::{GroupOperation, GroupResponse};
 use crate::topics::CatalogTopics;
@@ -539,7 +539,7 @@ impl GroupTask {
 
     async fn save(&mut self, saved: StoredGroup) -> Result<(), Error> {
         let node = &self.groups.node;
-        check_feature_level(node, "consumer groups", FeatureLevel::GROUPS)?;
+        node.require_level(FeatureLevel::GROUPS, "consumer groups")?;
         let StoredGroup { kind, epoch, members, protocol, state } = saved;
         let limit = node.options.groups.members_bytes_max;
         if state.len() > limit {

@@ -10,7 +10,6 @@ use kontiki_state::group::OFFSETS_MAX;
 
 use crate::Groups;
 use crate::coordinator::{Committer, TopicPartition};
-use crate::error::check_feature_level;
 use crate::offsets::{Offset, Position, ValidatedOffsets};
 use crate::request::{GetStable, StoredOffsets, Validate};
 
@@ -54,7 +53,7 @@ impl Groups {
     ) -> Result<ValidatedOffsets, Error> {
         let shard = self.shard_of(group)?;
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
-        check_feature_level(&self.node, "transactions", FeatureLevel::TRANSACTIONS)?;
+        self.node.require_level(FeatureLevel::TRANSACTIONS, "transactions")?;
         let offsets = self.resolve_offsets(offsets)?;
         let partitions = offsets.iter().flatten().map(|one| one.topic_partition).collect();
         let request = Validate(by, partitions, is_unit);

@@ -230,9 +230,11 @@ impl Queues {
             let expected = format!("at most {ID_BYTES_MAX} bytes");
             return Err(Error::invalid("attempt_id", format!("{} bytes", id.len()), &expected));
         }
-        if !self.node.supports(FeatureLevel::SQS_AMQP) {
-            return Err(Error::invalid("attempt_id", id, "no value until all nodes are upgraded"));
-        }
+        self.node.validate_level(
+            FeatureLevel::SQS_AMQP,
+            "attempt_id",
+            kontiki_shards::Code::INVALID_FIELD,
+        )?;
         Ok(Some(group_hash(id)))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::{Code, Error, Kind, NameFilter};
+use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::catalog::schemas::{Registry, Schema, Version};
 
@@ -14,17 +14,7 @@ impl Schemas {
     /// # Errors
     /// The feature level is too low, or is not known yet.
     pub fn check_contexts(&self) -> Result<(), Error> {
-        let needed = FeatureLevel::SCHEMA_CONTEXTS;
-        self.node.check_level(|current| {
-            if current >= needed {
-                return Ok(());
-            }
-            let detail = format!(
-                "contexts require feature level {needed}, but the cluster is at {current}: \
-                 upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-            );
-            Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
-        })
+        self.node.require_level(FeatureLevel::SCHEMA_CONTEXTS, "schema contexts")
     }
 }
 

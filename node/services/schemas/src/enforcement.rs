@@ -46,16 +46,9 @@ impl Schemas {
 
     /// Checks that every node can parse a schema.
     pub(crate) fn check_portable(&self, schema: &Schema) -> Result<(), Error> {
-        let needed = FeatureLevel::ANY_JSON_SCHEMA;
-        self.node.check_level(|current| {
-            if current >= needed || schema.is_portable() {
-                return Ok(());
-            }
-            let detail = format!(
-                "this schema requires feature level {needed}, but the cluster is at {current}: \
-                 upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-            );
-            Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
-        })
+        if schema.is_portable() {
+            return Ok(());
+        }
+        self.node.require_level(FeatureLevel::ANY_JSON_SCHEMA, "this schema")
     }
 }

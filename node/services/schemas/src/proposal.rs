@@ -24,7 +24,7 @@ impl<'a> Proposal<'a> {
     pub(crate) async fn begin(node: &'a Node, subject: &'a str) -> Result<Self, Error> {
         let deadline = node.default_deadline();
         node.ensure_current_catalog(deadline).await?;
-        node.check_level(check_level)?;
+        node.require_level(FeatureLevel::SCHEMAS, "the schema registry")?;
         let seen = node.catalog.read(Catalog::version);
         Ok(Self { node, subject, deadline, seen, maybe_applied: false })
     }
@@ -63,16 +63,4 @@ impl<'a> Proposal<'a> {
     pub(crate) async fn finish(self) {
         self.node.sync_catalog_all().await;
     }
-}
-
-fn check_level(current: FeatureLevel) -> Result<(), Error> {
-    let needed = FeatureLevel::SCHEMAS;
-    if current >= needed {
-        return Ok(());
-    }
-    let detail = format!(
-        "the schema registry requires feature level {needed}, but the cluster is at {current}: \
-         upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-    );
-    Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
 }

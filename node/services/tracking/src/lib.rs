@@ -23,7 +23,7 @@ mod wire;
 use std::sync::Arc;
 
 use kontiki_events::event::STREAM_BYTES_MAX;
-use kontiki_shards::{Backoff, Code, Error, Kind, Node, boxed};
+use kontiki_shards::{Backoff, Error, Node, boxed};
 use kontiki_state::catalog::FeatureLevel;
 pub use kontiki_state::queue::tracking::{Step, StepKind};
 use tokio::sync::Semaphore;
@@ -65,7 +65,7 @@ impl Tracking {
         let busy = |_| Error::throttled("of concurrent searches", SEARCHES_MAX, RETRY_AFTER_MS);
         let _permit = self.searches.try_acquire().map_err(busy)?;
         Box::pin(self.node.ensure_current_catalog(self.node.default_deadline())).await?;
-        self.node.check_level(check_level)?;
+        self.node.require_level(FeatureLevel::TRACKING, "finding messages")?;
 
         let (deadline, mut backoff) = (self.node.default_deadline(), MOVE_BACKOFF);
         loop {
@@ -108,16 +108,4 @@ fn validate(query: &Query) -> Result<(), Error> {
         return Err(Error::invalid("the length of the stream", query.stream.len(), &expected));
     }
     Ok(())
-}
-
-fn check_level(current: FeatureLevel) -> Result<(), Error> {
-    let needed = FeatureLevel::TRACKING;
-    if current >= needed {
-        return Ok(());
-    }
-    let detail = format!(
-        "finding messages requires feature level {needed}, but the cluster is at {current}: \
-         upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-    );
-    Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
 }

@@ -118,15 +118,8 @@ impl Transactions {
             catalog.cluster().map(|cluster| (cluster.hashed_shards(), cluster.feature_level))
         });
         let (count, current) = cluster.ok_or_else(Error::not_ready)?;
-        let needed = FeatureLevel::TRANSACTIONS;
-        if current >= needed {
-            return Ok(count);
-        }
-        let detail = format!(
-            "transactions require feature level {needed}, but the cluster is at {current}: upgrade \
-             all nodes, then run `kontiki cluster raise-feature-level`"
-        );
-        Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
+        current.require(FeatureLevel::TRANSACTIONS, "transactions")?;
+        Ok(count)
     }
 
     /// Returns the shard of an idempotency key or a transactional id, which `noun` names in errors.

@@ -1,11 +1,18 @@
 //! Converts a state machine's committed rejection into an [`Error`].
 
 use kontiki_state::Rejection;
+use kontiki_state::catalog::LevelTooLow;
 use kontiki_state::rejection::{
     AccessRejection, ExchangeRejection, SchemaRejection, TransactionRejection,
 };
 
 use super::{Code, Error, Kind};
+
+impl From<LevelTooLow> for Error {
+    fn from(error: LevelTooLow) -> Self {
+        Self::new(Kind::Conflict, Code::UNSUPPORTED, error.to_string())
+    }
+}
 
 impl From<Rejection> for Error {
     fn from(rejection: Rejection) -> Self {

@@ -37,13 +37,10 @@ impl QueueSettings {
             (("track_ms", self.track_ms != 0), FeatureLevel::TRACKING),
             (("retroactive_delay", self.retroactive_delay), FeatureLevel::RETROACTIVE_DELAY),
         ];
-        let mut all = later.into_iter().chain(for_gateways.map(|it| (it, FeatureLevel::SQS_AMQP)));
-        let too_new = all.find(|((_, used), needed)| *used && level < *needed);
-        let Some(((name, _), needed)) = too_new else { return Ok(()) };
-        let expected = format!(
-            "at least {needed} for this value of {name}: upgrade all nodes and raise the feature \
-             level"
-        );
-        Err(Rejection::invalid("the cluster's feature level", level, &expected))
+        let all = later.into_iter().chain(for_gateways.map(|it| (it, FeatureLevel::SQS_AMQP)));
+        for ((name, _), needed) in all.filter(|((_, is_used), _)| *is_used) {
+            level.require(needed, format_args!("this value of {name}"))?;
+        }
+        Ok(())
     }
 }

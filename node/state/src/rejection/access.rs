@@ -3,7 +3,7 @@
 use minicbor::{Decode, Encode};
 
 use super::Rejection;
-use crate::level::FeatureLevel;
+use crate::level::{FeatureLevel, LevelTooLow};
 
 /// The reason why a command for a user, role or rule was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
@@ -56,10 +56,11 @@ pub enum AccessRejection {
         used_by: String,
     },
     /// The feature level does not support users, roles and rules yet.
-    #[error(
-        "users, roles and rules require feature level {needed}, but the cluster is at level \
-         {current}: upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-    )]
+    #[error("{}", LevelTooLow {
+        feature: "this change of access control or Kafka configs".to_owned(),
+        needed: *needed,
+        current: *current,
+    })]
     #[n(284)]
     FeatureLevelTooLow {
         /// The cluster's current feature level.

@@ -181,9 +181,9 @@ fn filters_between_exchanges_require_their_feature_level() {
     let mut shard = catalog_at(FeatureLevel(1), Limits::default());
     let rejection = rejection_of(&mut shard, filtered("all", "direct", "body.n > 1"));
     assert_eq!(rejection.code(), 3);
-    let expected = "filter is set for destination exchange direct, expected no filter on a binding \
-                    to an exchange at feature level 1: upgrade all nodes and raise the feature \
-                    level to 2";
+    let expected = "the cluster's feature level is 1, expected at least 2 for a filter on a \
+                    binding to an exchange: upgrade all nodes, then run `kontiki cluster \
+                    raise-feature-level`";
     assert!(rejection.to_string().starts_with(expected), "{rejection}");
     shard.apply(Command::SetFeatureLevel { level: FeatureLevel::EXCHANGE_FILTERS }, &[]).unwrap();
     assert!(changed(&mut shard, filtered("all", "direct", "body.n > 1")));

@@ -105,7 +105,7 @@ fn feed(name: &str, change: impl FnOnce(&mut catalog::Feed)) -> CreateSubscripti
 fn a_feed_needs_its_feature_level_and_bounded_fields() {
     let mut shard = bootstrapped();
     let rejection = created(&mut shard, feed("a", |_| {})).unwrap_err();
-    assert!(rejection.to_string().contains("raise the feature level to 8"), "{rejection}");
+    assert!(rejection.to_string().contains("at least 8 for feeds"), "{rejection}");
     let level = catalog::FeatureLevel::EVENTS;
     shard.apply(catalog::Command::SetFeatureLevel { level }, &[]).unwrap();
     for invalid in [

@@ -118,8 +118,7 @@ fn exported(key: &ParameterKey, catalog: &Catalog) -> String {
 /// Refuses overrides that would have no effect, because the policy may delete records sooner.
 fn check_overrides(key: &ParameterKey, stream: &Value, catalog: &Catalog) -> Result<(), Refusal> {
     let topic = catalog.topic_named(&host::native(&key.host, &key.name));
-    let is_supported =
-        catalog.cluster().is_none_or(|it| it.feature_level >= FeatureLevel::STREAM_OVERRIDES);
+    let level = catalog.cluster().map_or(FeatureLevel::NEWEST, |cluster| cluster.feature_level);
     for name in stream[OVERRIDDEN].as_array().into_iter().flatten().filter_map(Value::as_str) {
         if topic.is_some_and(|row| is_set_by_policy(row, name, catalog)) {
             return Err(invalid(format!(
@@ -127,8 +126,9 @@ fn check_overrides(key: &ParameterKey, stream: &Value, catalog: &Catalog) -> Res
                  with `kontiki topic alter`, or remove it from the list"
             )));
         }
-        if !is_supported && stored(key, catalog).is_none_or(|old| !has_policy(&old)) {
-            return Err(invalid("value: overridden needs feature level 9: finish the upgrade"));
+        if stored(key, catalog).is_none_or(|old| !has_policy(&old)) {
+            let supported = level.require(FeatureLevel::STREAM_OVERRIDES, OVERRIDDEN);
+            supported.map_err(|error| invalid(format!("value: {error}")))?;
         }
     }
     Ok(())

@@ -143,16 +143,12 @@ impl Admin {
 
     /// Refuses the settings that a node of an earlier release could not read.
     fn check_level(&self, settings: &Settings) -> Result<(), Status> {
-        let level = FeatureLevel::PINNED_BY_CORRELATION;
-        if settings.strategy != Strategy::PinnedByCorrelation
-            || self.session.has_feature_level(level)
-        {
+        if settings.strategy != Strategy::PinnedByCorrelation {
             return Ok(());
         }
-        Err(Status::failed_precondition(format!(
-            "PinnedByCorrelation requires feature level {level}: upgrade all nodes, then run \
-             `kontiki cluster raise-feature-level`"
-        )))
+        let level = self.session.feature_level();
+        let supported = level.require(FeatureLevel::PINNED_BY_CORRELATION, "PinnedByCorrelation");
+        supported.map_err(|error| Status::failed_precondition(error.to_string()))
     }
 
     async fn generations(&self, key: &Key) -> Result<Vec<Subscription>, Error> {

@@ -1,6 +1,6 @@
 //! Records in the catalog that a client has stored a backup completely.
 
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::{Command, FeatureLevel};
 
 use crate::backup::Backups;
@@ -12,20 +12,8 @@ impl Backups {
     /// The feature level is too low, the time is not positive, or the catalog is unavailable.
     #[boxed]
     pub async fn record(&self, time_ms: i64) -> Result<(), Error> {
-        self.node.check_level(check_level)?;
+        self.node.require_level(FeatureLevel::LAST_BACKUP, "recording a backup")?;
         let deadline = self.node.default_deadline();
         self.node.call_catalog(Command::RecordBackup { time_ms }, deadline).await.map(drop)
     }
-}
-
-fn check_level(current: FeatureLevel) -> Result<(), Error> {
-    let needed = FeatureLevel::LAST_BACKUP;
-    if current >= needed {
-        return Ok(());
-    }
-    let detail = format!(
-        "recording a backup requires feature level {needed}, but the cluster is at {current}: \
-         upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-    );
-    Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
 }

@@ -78,12 +78,8 @@ impl Backups {
             ));
         }
         let required_level = FeatureLevel(feature_level).max(FeatureLevel::RESTORE);
-        if cluster.feature_level < required_level {
-            return conflict(format!(
-                "restoring this backup requires feature level {required_level}, but this cluster \
-                 is at {}: upgrade all nodes to this release and raise the feature level",
-                cluster.feature_level
-            ));
+        if let Err(error) = cluster.feature_level.require(required_level, "restoring this backup") {
+            return conflict(error.to_string());
         }
         // Start the restore in the catalog first, so that clients can no longer create topics or
         // other resources.

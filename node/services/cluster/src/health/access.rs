@@ -50,11 +50,11 @@ fn failing_issuers(node: NodeId, (failures, keyless): &IssuerReport) -> Option<P
 fn users_in_doubt(catalog: &Catalog) -> Option<Problem> {
     let count = Some(catalog.users_in_doubt()).filter(|count| *count > 0)?;
     let (effect, first) = if catalog.cluster()?.feature_level >= FeatureLevel::LOCAL_USERS {
-        ("do not get their roles", "")
+        ("do not get their roles", String::new())
     } else {
         (
             "may or may not get their roles",
-            "run `kontiki cluster raise-feature-level`, which withholds them; ",
+            format!("{}, which withholds them; ", FeatureLevel::RAISE_ADVICE),
         )
     };
     let text = format!(

@@ -227,8 +227,7 @@ pub(super) fn find_problems(
             "all nodes support feature level {newest}, but the cluster is at level {}",
             description.feature_level
         );
-        let advice = "once all nodes are upgraded, run `kontiki cluster raise-feature-level`";
-        problems.push(problem(ProblemKind::OldFeatureLevel, text, advice));
+        problems.push(problem(ProblemKind::OldFeatureLevel, text, FeatureLevel::RAISE_ADVICE));
     }
     problems.sort_by_key(|problem| problem.kind);
     problems

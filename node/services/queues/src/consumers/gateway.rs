@@ -90,9 +90,9 @@ impl Queues {
         let Ok(_turn) = consumer.turn.try_lock() else { return Ok(()) };
         let (location, settings) = self.queue(&consumer.queue)?;
         check_id(&consumer.id, &settings)?;
-        if consumer.is_exclusive && !self.node.supports(FeatureLevel::SQS_AMQP) {
-            let expected = "a non-exclusive consumer until all nodes are upgraded";
-            return Err(Error::invalid("the consumer", "exclusive", expected));
+        if consumer.is_exclusive {
+            let feature = "an exclusive consumer";
+            self.node.validate_level(FeatureLevel::SQS_AMQP, feature, Code::INVALID_FIELD)?;
         }
         // The consumer is not receiving, and a new leader would not return these leases.
         consumer.discard_unseen();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, NameFilter, boxed};
+use kontiki_shards::{Code, Error, NameFilter, boxed};
 use kontiki_state::catalog::{
     AlterExchange, Command, CreateExchange, Exchange, ExchangeKind, FeatureLevel, Labels, Reply,
 };
@@ -89,19 +89,7 @@ impl Queues {
     /// # Errors
     /// The cluster's feature level is too low for `what`.
     pub fn check_amqp_level(&self, what: &str) -> Result<(), Error> {
-        let needed = FeatureLevel::SQS_AMQP;
-        if self.node.supports(needed) {
-            return Ok(());
-        }
-        self.node
-            .catalog
-            .read(|catalog| catalog.cluster().map(drop))
-            .ok_or_else(Error::not_ready)?;
-        let detail = format!(
-            "{what} requires feature level {needed}: upgrade all nodes, then run `kontiki \
-             cluster raise-feature-level`"
-        );
-        Err(Error::new(Kind::Invalid, Code::UNSUPPORTED, detail))
+        self.node.validate_level(FeatureLevel::SQS_AMQP, what, Code::UNSUPPORTED)
     }
 
     /// Deletes an exchange and all bindings from and to it. Returns the number of bindings deleted.

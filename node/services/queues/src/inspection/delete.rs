@@ -1,6 +1,6 @@
 //! Deletes messages from a queue by their ids.
 
-use kontiki_shards::{Code, Error, Kind, Node, boxed};
+use kontiki_shards::{Error, Node, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Command, Reply};
 use kontiki_storage::id::Offset;
@@ -40,7 +40,7 @@ pub async fn delete(
     let deadline = node.default_deadline();
     // With a stale catalog, the ids of a new queue or era would be skipped.
     Box::pin(node.ensure_current_catalog(deadline)).await?;
-    node.check_level(check_level)?;
+    node.require_level(FeatureLevel::MESSAGE_DELETION, "deleting messages by id")?;
     let (location, _) = queues.queue(queue)?;
     // An id of another queue or era has an offset that can name a different message here.
     let own = node.catalog.read(|catalog| Ids::new(catalog, location.partition));
@@ -66,16 +66,4 @@ fn parse(id: &str) -> Result<Offset, Error> {
         let expected = "a message id such as 2-1f, as `kontiki queue peek` shows it";
         Error::invalid("an id", format!("{shown:?}"), expected)
     })
-}
-
-fn check_level(current: FeatureLevel) -> Result<(), Error> {
-    let needed = FeatureLevel::MESSAGE_DELETION;
-    if current >= needed {
-        return Ok(());
-    }
-    let detail = format!(
-        "deleting messages by id requires feature level {needed}, but the cluster is at {current}: \
-         upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-    );
-    Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
 }

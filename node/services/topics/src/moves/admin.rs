@@ -166,7 +166,7 @@ impl Topics {
     ) -> Result<Option<MoveReport>, Error> {
         let MoveRequest { topic, partition, shard, dry_run } = request;
         let at = self.placements(topic, Some(*partition)).await?[0];
-        self.require_moves()?;
+        self.node.require_level(FeatureLevel::PARTITION_MOVES, "moving partitions")?;
         if let Some(shard) = shard {
             self.node.catalog.read(|catalog| check_target(catalog, *shard))?;
         }
@@ -271,7 +271,7 @@ impl Topics {
         dry_run: bool,
     ) -> Result<PartitionRebalance, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        self.require_moves()?;
+        self.node.require_level(FeatureLevel::PARTITION_MOVES, "moving partitions")?;
         let (survey, ids) = Box::pin(self.survey(capacity, |_, _| true)).await;
         let plan = plan::rebalance(&survey);
         let mut result = self.node.catalog.read(|catalog| {
@@ -304,18 +304,6 @@ impl Topics {
             }
         }
         Ok(result)
-    }
-
-    fn require_moves(&self) -> Result<(), Error> {
-        let (needed, current) = (FeatureLevel::PARTITION_MOVES, self.node.feature_level());
-        if current >= needed {
-            return Ok(());
-        }
-        let detail = format!(
-            "moving partitions requires feature level {needed}, but the cluster is at {current}: \
-             upgrade all nodes, then run `kontiki cluster raise-feature-level`"
-        );
-        Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
     }
 
     /// Returns the current placement of one partition of a topic, or of all.

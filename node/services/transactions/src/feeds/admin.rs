@@ -59,7 +59,7 @@ impl Feeds {
     }
 
     async fn create_subscription(&self, create: NewSubscription, feed: Feed) -> Result<(), Error> {
-        self.check_level("feeds", FeatureLevel::EVENTS)?;
+        self.node.require_level(FeatureLevel::EVENTS, "feeds")?;
         CompiledFilter::new(&feed.events)?;
         self.queues.queue(&feed.queue)?;
         // Subscriptions never match queues, so such a feed would copy nothing.
@@ -89,7 +89,7 @@ impl Feeds {
     /// The feed does not exist, the label is too long, or the catalog is unavailable.
     #[boxed]
     pub async fn set_label(&self, name: &str, label: String) -> Result<(), Error> {
-        self.check_level("feeds", FeatureLevel::EVENTS)?;
+        self.node.require_level(FeatureLevel::EVENTS, "feeds")?;
         self.alter(Command::SetFeedLabel { name: name.to_owned(), label }).await
     }
 
@@ -99,7 +99,7 @@ impl Feeds {
     /// The feed does not exist, a filter is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn set_filter(&self, change: FeedFilter) -> Result<(), Error> {
-        self.check_level("changes of a feed's filter", FeatureLevel::OWNED_DEFINITIONS)?;
+        self.node.require_level(FeatureLevel::OWNED_DEFINITIONS, "changes of a feed's filter")?;
         CompiledFilter::new(&change.events)?;
         check_filter(change.filter.as_ref())?;
         self.alter(Command::SetFeedFilter(Box::new(change))).await
@@ -223,19 +223,6 @@ impl Feeds {
         let key = |id: &u64| PositionKey { partition: PartitionId(*id), subscription };
         let reasons = request.partitions.iter().map(|id| self.statuses.reason(key(id)));
         Ok(Response::FeedPauses(reasons.collect(), Some(missed)).into())
-    }
-
-    fn check_level(&self, what: &str, needed: FeatureLevel) -> Result<(), Error> {
-        self.node.check_level(|current| {
-            if current >= needed {
-                return Ok(());
-            }
-            let detail = format!(
-                "{what} require feature level {needed}, but the cluster is at {current}: upgrade \
-                 all nodes, then run `kontiki cluster raise-feature-level`"
-            );
-            Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
-        })
     }
 }
 

@@ -256,13 +256,9 @@ fn check_name(catalog: &Catalog, field: &str, name: &str) -> Result<(), Rejectio
         let expected = "1 to 255 bytes without control characters, and not \"*\"";
         return Err(Rejection::invalid(field, name, expected));
     }
-    let needed = FeatureLevel::NAMES_WITH_COLONS;
-    if name.contains(':') && catalog.require_cluster()?.feature_level < needed {
-        let expected = format!(
-            "no colons below feature level {needed}: upgrade all nodes, then run `kontiki cluster \
-             raise-feature-level`"
-        );
-        return Err(Rejection::invalid(field, name, &expected));
+    if name.contains(':') {
+        let level = catalog.require_cluster()?.feature_level;
+        level.require(FeatureLevel::NAMES_WITH_COLONS, format_args!("a colon in the {field}"))?;
     }
     Ok(())
 }

@@ -144,19 +144,8 @@ fn check_filter(
     level: FeatureLevel,
 ) -> Result<(), Rejection> {
     let Some(filter) = filter else { return Ok(()) };
-    if let Destination::Exchange(name) = &route.destination
-        && level < FeatureLevel::EXCHANGE_FILTERS
-    {
-        let needed = FeatureLevel::EXCHANGE_FILTERS;
-        let expected = format!(
-            "no filter on a binding to an exchange at feature level {level}: upgrade all nodes and \
-             raise the feature level to {needed}"
-        );
-        return Err(Rejection::invalid(
-            "filter",
-            format!("set for destination exchange {name}"),
-            &expected,
-        ));
+    if matches!(route.destination, Destination::Exchange(_)) {
+        level.require(FeatureLevel::EXCHANGE_FILTERS, "a filter on a binding to an exchange")?;
     }
     let bytes = filter.text.len();
     if bytes == 0 || bytes > FILTER_BYTES_MAX {

@@ -81,14 +81,13 @@ fn check_shards(
     source: ShardId,
     target: ShardId,
 ) -> Result<(), Rejection> {
-    let (level, required) =
-        (catalog.require_cluster()?.feature_level, FeatureLevel::PARTITION_MOVES);
+    let level = catalog.require_cluster()?.feature_level;
     catalog.require_placement(target)?;
     if target == ShardId::CATALOG || target == source {
         return Err(Rejection::invalid("the target shard", target, "another data shard"));
     }
-    let problem = if level < required {
-        format!("moves need feature level {required}, but the cluster is at {level}: raise it")
+    let problem = if let Err(error) = level.require(FeatureLevel::PARTITION_MOVES, "moves") {
+        error.to_string()
     } else if catalog.is_starting(target) {
         format!("shard {target} is still starting: retry later")
     } else if catalog.partition(partition).is_none_or(|at| at.shard != source) {

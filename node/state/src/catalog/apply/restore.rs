@@ -224,12 +224,6 @@ fn check_compatible(current: &Cluster, backup: &Cluster) -> Result<(), Rejection
     if !(1..=backup.shard_count).contains(&backup.hashed_shards()) {
         return Err(crate::restore::invalid_row("inconsistent (cluster row)"));
     }
-    if current.feature_level < backup.feature_level {
-        return Err(Rejection::NotRestorable(format!(
-            "the backup has feature level {} but this cluster is at level {}: run the release that \
-             created the backup, or a later one, and raise the feature level",
-            backup.feature_level, current.feature_level
-        )));
-    }
-    Ok(())
+    let supported = current.feature_level.require(backup.feature_level, "this backup");
+    supported.map_err(|error| Rejection::NotRestorable(error.to_string()))
 }

@@ -37,11 +37,8 @@ pub(super) fn apply(
 
 /// Checks the feature level, the name, and that the proposer has seen the current state.
 fn check(catalog: &Catalog, command: &SchemaCommand) -> Result<(), Rejection> {
-    let (level, needed) = (catalog.require_cluster()?.feature_level, FeatureLevel::SCHEMAS);
-    if level < needed {
-        let expected = format!("at least {needed} for the schema registry");
-        return Err(Rejection::invalid("the feature level", level, &expected));
-    }
+    let level = catalog.require_cluster()?.feature_level;
+    level.require(FeatureLevel::SCHEMAS, "the schema registry")?;
     let name = command.subject.as_str();
     if !(name.is_empty() && matches!(command.change, Change::Configure { .. })) {
         check_subject(name)?;

@@ -159,14 +159,7 @@ fn find<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Subscription, Reject
 }
 
 fn check_feed(catalog: &Catalog, feed: &Feed) -> Result<(), Rejection> {
-    let (level, needed) = (catalog.require_cluster()?.feature_level, FeatureLevel::EVENTS);
-    if level < needed {
-        let expected = format!(
-            "no queue at feature level {level}: upgrade all nodes and raise the feature level to \
-             {needed}"
-        );
-        return Err(Rejection::invalid("the subscription's queue", &feed.queue, &expected));
-    }
+    catalog.require_cluster()?.feature_level.require(FeatureLevel::EVENTS, "feeds")?;
     validate_queue_name(&feed.queue)?;
     let bytes = codec::encode(0, &feed.events).len();
     if bytes > FILTER_BYTES_MAX {

@@ -111,11 +111,7 @@ impl Config {
     /// The settings for data contracts are too large, or need a higher level.
     pub fn check(&self, level: FeatureLevel) -> Result<(), Rejection> {
         let Some(contract) = &self.contract else { return Ok(()) };
-        let needed = FeatureLevel::DATA_CONTRACTS;
-        if level < needed {
-            let expected = format!("at least {needed} for the settings of data contracts");
-            return Err(Rejection::invalid("the feature level", level, &expected));
-        }
+        level.require(FeatureLevel::DATA_CONTRACTS, "the settings of data contracts")?;
         check_size("the JSON of the settings for data contracts", contract, METADATA_BYTES_MAX)
     }
 

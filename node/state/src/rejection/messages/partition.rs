@@ -31,8 +31,8 @@ messages! {
         "offset {offset} is out of range for partition {partition}: choose an offset from {start} \
          to {end}";
     transactions_unsupported(partition) =
-        "a batch for partition {partition} is transactional, but transactions require feature \
-         level 8: upgrade all nodes, then run `kontiki cluster raise-feature-level`";
+        "a batch for partition {partition} is transactional, but its shard has not reached the \
+         feature level of transactions: see `kontiki cluster health`";
     not_a_queue(partition) =
         "partition {partition} belongs to a topic, not a queue: specify a queue, or use topic \
          operations";

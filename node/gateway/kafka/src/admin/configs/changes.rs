@@ -90,7 +90,7 @@ impl SettingChanges {
             self.given.clear();
         }
         if !session.has_feature_level(FeatureLevel::COMPACTION) {
-            self.exclude_compaction()?;
+            self.exclude_compaction(session.feature_level())?;
         }
         // A list of throttled replicas has no effect, so its length is no reason to refuse a topic.
         let level =
@@ -107,13 +107,11 @@ impl SettingChanges {
 
     /// Adapts the changes to a cluster whose feature level is too low for compaction: rejects a
     /// compacting policy, and ignores the compaction settings, as the older nodes do.
-    fn exclude_compaction(&mut self) -> Result<(), AdminError> {
+    fn exclude_compaction(&mut self, level: FeatureLevel) -> Result<(), AdminError> {
         if let Some(policy) = self.set.get(CLEANUP_POLICY).filter(|it| it.contains("compact")) {
-            return Err(invalid_config(format!(
-                "cleanup.policy={policy} requires feature level {}: upgrade all nodes and raise \
-                 the feature level",
-                FeatureLevel::COMPACTION
-            )));
+            let supported =
+                level.require(FeatureLevel::COMPACTION, format!("cleanup.policy={policy}"));
+            supported.map_err(|error| invalid_config(error.to_string()))?;
         }
         self.set.retain(|name, _| !COMPACTION_SETTINGS.contains(&name.as_str()));
         Ok(())
@@ -392,7 +390,7 @@ mod tests {
             ("min.cleanable.dirty.ratio", "1", Some(0)),
         ] {
             let mut changes = read(name, ConfigChange::Set(value)).expect("the change is valid");
-            let left = changes.exclude_compaction().ok().map(|()| changes.set.len());
+            let left = changes.exclude_compaction(FeatureLevel(7)).ok().map(|()| changes.set.len());
             assert_eq!(left, settings_left, "{name}={value}");
         }
     }
