@@ -6,7 +6,7 @@
 //! `logs` (log capture), `outages` (when nodes were down or cut off), `addresses` (peer address
 //! resolution), `capacity` (small disks), `payloads` (unreadable payloads), `pause` (paused
 //! processes), `clients` (their hosts), and `dialer`, `network` and `socket` (connections between
-//! nodes, and their bandwidth).
+//! nodes, and their bandwidth). `upgrade` has their releases.
 
 mod addresses;
 mod capacity;
@@ -25,6 +25,7 @@ mod outages;
 mod pause;
 mod payloads;
 mod socket;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -40,6 +41,7 @@ pub use self::net::{Connector, TracedStream};
 pub use self::network::{Blackhole, Direction, Network, Role, Scope};
 pub use self::node::{AMQP_PORT, CLIENT_PORT, KAFKA_PORT, Node, PEER_PORT, Probes, host};
 pub use self::operator::{AdminCommand, Operator};
+pub use self::upgrade::Upgrade;
 use crate::check::{Incident, Observation, Outage, ScenarioRecord};
 use crate::entropy::{EPOCH_S, derive_seed};
 use crate::history::Ms;
@@ -89,6 +91,8 @@ pub struct Cluster {
     pub event_counts: BTreeMap<String, u64>,
     /// The simulated operator, which sends admin requests.
     pub operator: Operator,
+    /// The releases of the nodes, and the feature level.
+    pub upgrade: Upgrade,
     /// Nodes that have been permanently removed.
     pub removed: BTreeSet<u32>,
     /// For each node that is currently affected by injected faults, the numbers of those faults.
@@ -145,6 +149,7 @@ impl Cluster {
         let mut cluster = Self {
             shards: params.cluster.shards,
             operator: Operator::default(),
+            upgrade: Upgrade::new(params.upgrade.first),
             probes: Probes::default(),
             nodes: BTreeMap::new(),
             event_counts: BTreeMap::new(),

@@ -21,6 +21,7 @@ mod partition;
 mod pause;
 mod rolling;
 mod scenario;
+mod upgrade;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
@@ -197,11 +198,13 @@ impl Nemesis {
                     state: FaultState::Pending,
                 });
             }
+            number += 1;
             if params.scenario.is_some() {
                 break;
             }
-            number += 1;
         }
+        let steps = upgrade::plan(params, from, number).into_iter();
+        scheduled.extend(steps.filter(|step| !dropped.contains(&step.planned.number)));
         Self { scheduled }
     }
 

@@ -12,9 +12,11 @@ mod scenario;
 mod script;
 mod settings;
 mod sizes;
+mod upgrade;
 
 use std::time::Duration;
 
+use kontiki_state::catalog::FeatureLevel;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -22,6 +24,7 @@ use rand::{Rng as _, SeedableRng as _};
 use self::kinds::{kinds, suits_compaction};
 pub use self::script::Script;
 pub use self::sizes::MessageSizes;
+pub use self::upgrade::UpgradePlan;
 use crate::entropy::derive_seed;
 use crate::faults::Scenario;
 use crate::workload::{Suite, Workload};
@@ -266,6 +269,8 @@ pub struct SeedParams {
     pub kinds: Vec<&'static str>,
     /// The only fault in a run of the `liveness` profile.
     pub scenario: Option<Scenario>,
+    /// The first feature level, and the steps to the newest.
+    pub upgrade: UpgradePlan,
     /// Whether faults follow each other at fixed times, and prefer the first data shard's leader.
     pub is_scripted: bool,
     /// Whether nothing fails in the run, so that no shard may change its leader.
@@ -420,6 +425,7 @@ impl SeedParams {
             clients,
             kinds,
             scenario: None,
+            upgrade: UpgradePlan::from_level(FeatureLevel::NEWEST),
             is_scripted: false,
             keeps_leaders: false,
             fault_interval_ms,

@@ -5,6 +5,7 @@ mod counts;
 mod growth;
 mod moves;
 mod restore;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,7 +21,7 @@ use crate::bug::Bug;
 use crate::check::{self, Evidence, FinalLog, Replica, RunEnd, ScenarioRecord, Violation};
 use crate::cluster::{AdminCommand, CLIENT_PORT, ClientHost, Cluster, Connector, LAG_MAX, host};
 use crate::entropy::{self, EPOCH_S, derive_seed};
-use crate::faults::{Nemesis, Scenario};
+use crate::faults::{Nemesis, SCENARIO, Scenario};
 use crate::history::{ClientId, Ms, Recorder};
 use crate::profile::SeedParams;
 use crate::report::{Plan, RunResult};
@@ -157,6 +158,7 @@ impl Run {
     fn run_phases(&mut self, spec: &Spec, announce: fn(&Plan)) -> Result<(), Violation> {
         self.evidence.begun_ms = i64::try_from(EPOCH_S * 1_000).expect("the epoch fits in i64");
         self.bootstrap()?;
+        self.prepare_upgrade()?;
         self.add_clients();
         self.grow()?;
         let begin = self.cluster.now();
@@ -192,8 +194,9 @@ impl Run {
         while !self.nemesis.is_finished() {
             self.step()?;
         }
-        // The fault plan is empty if the `--drop` flag has removed the scenario.
-        let Some(planned) = self.nemesis.plan().pop() else { return Ok(()) };
+        // The `--drop` flag may have removed the scenario.
+        let planned = self.nemesis.plan().into_iter().find(|it| it.name == SCENARIO.name);
+        let Some(planned) = planned else { return Ok(()) };
         let never_begun = || ScenarioRecord {
             name: scenario.name().to_owned(),
             not_exercised: Some(planned.detail),
@@ -217,6 +220,7 @@ impl Run {
         let now = self.cluster.now();
         if now.is_multiple_of(POLL_MS) {
             self.poll_cluster();
+            self.observe_level()?;
             self.check_identity()?;
             self.check_reads()?;
             self.poll_restore();
@@ -327,6 +331,7 @@ impl Run {
             has_scenario: self.cluster.params.scenario.is_some(),
             decisions: self.decisions.clone(),
             growth_steps: self.growth_steps.clone(),
+            level: self.cluster.upgrade.reached.subscribe(),
             rng,
         }
     }
@@ -414,6 +419,7 @@ impl Run {
             self.cluster.record_event(None, event, &host(node));
         }
         self.cluster.repair();
+        self.complete_upgrade()?;
         self.cluster.record_event(None, "calm", "all faults have ended");
         let calm_since = self.cluster.now();
         let mut end = RunEnd {

@@ -15,6 +15,7 @@ mod groups;
 mod growth;
 mod kafka;
 mod ledger;
+mod levels;
 mod load;
 mod mirror;
 mod moves;
@@ -42,6 +43,7 @@ use std::time::Duration;
 
 pub use kontiki_checks::names::*;
 use kontiki_client::{Client, Connect, Connecting, Error, Options};
+use kontiki_state::catalog::FeatureLevel;
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
@@ -338,6 +340,8 @@ pub struct Context {
     pub decisions: Decisions,
     /// The number of times that shards have been added and their topics and queues created.
     pub growth_steps: watch::Sender<u32>,
+    /// The feature level that all nodes and data shards have reached.
+    pub level: watch::Receiver<FeatureLevel>,
 }
 
 /// Runs a workload until the client is stopped.
@@ -345,7 +349,7 @@ pub struct Context {
 /// # Errors
 /// Fails on behavior that no injected fault can explain.
 pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
-    growth::wait_for_start(kind, &mut context).await;
+    context.wait_for_start(kind).await;
     match kind {
         Workload::IdempotentProducer | Workload::GrownProducer => produce::run(context, true).await,
         Workload::PlainProducer => produce::run(context, false).await,
@@ -440,6 +444,12 @@ impl Connect for Network {
 }
 
 impl Context {
+    /// Waits until the cluster has the workload's feature level, topics and queues.
+    async fn wait_for_start(&mut self, kind: Workload) {
+        self.level.wait_for(|it| *it >= kind.level()).await.expect("the cluster has a sender");
+        growth::wait_for_start(kind, self).await;
+    }
+
     fn stopped(&self) -> bool {
         *self.stop.borrow()
     }

@@ -326,6 +326,12 @@ impl Broker {
         self.cluster.latest()
     }
 
+    /// Returns the feature level in this node's copy of the catalog.
+    #[must_use]
+    pub fn feature_level(&self) -> kontiki_state::catalog::FeatureLevel {
+        self.services.node.feature_level()
+    }
+
     /// Whether this node's copy of the catalog lists `node` as permanently removed.
     #[must_use]
     pub fn has_left(&self, node: NodeId) -> bool {

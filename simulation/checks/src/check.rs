@@ -249,6 +249,10 @@ pub struct Evidence {
     pub load: Option<LoadRecord>,
     /// The backup and restore. Only simulations with the `restore` profile have one.
     pub restore: Option<RestoreRecord>,
+    /// The time from which the feature level makes nodes store a retried publish once.
+    pub idempotent_publish_from: Ms,
+    /// The time from which the feature level makes consumers survive a leader change.
+    pub stored_consumers_from: Ms,
     /// How the cluster recovered after all faults had ended.
     pub end: RunEnd,
 }

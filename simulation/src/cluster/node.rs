@@ -9,7 +9,7 @@ use futures_util::{Stream, StreamExt as _};
 use kontiki_amqp::{Gateway, Registry, serve_connection};
 use kontiki_broker::{Broker, BrokerConfig};
 use kontiki_gateway::peer_info::PeerInfo;
-use kontiki_state::catalog::{DiskId, FeatureRange, KAFKA_LISTENER, NodeSpec};
+use kontiki_state::catalog::{DiskId, KAFKA_LISTENER, NodeSpec};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads, ReadLatency};
 use tokio::runtime::Handle;
@@ -19,7 +19,7 @@ use super::capacity::BoundedPayloads;
 use super::clock::NodeClock;
 use super::dialer::{DATA_KEEPALIVE_FACTOR, PeerDialer};
 use super::net::{Connector, TracedStream, listen};
-use super::{Addresses, Cluster, Network, lock};
+use super::{Addresses, Cluster, Network, Upgrade, lock};
 use crate::check::{Probe, ReplicaEvent};
 use crate::entropy::derive_seed;
 use crate::profile::SeedParams;
@@ -69,6 +69,7 @@ pub struct Node {
     params: Arc<SeedParams>,
     addresses: Addresses,
     network: Network,
+    upgrade: Upgrade,
     bootstrap_nodes: Vec<u32>,
     join: Vec<String>,
     trace: Trace,
@@ -99,6 +100,7 @@ impl Node {
             params: Arc::clone(params),
             addresses: addresses.clone(),
             network: network.clone(),
+            upgrade: cluster.upgrade.clone(),
             bootstrap_nodes,
             join,
             trace: trace.clone(),
@@ -304,7 +306,7 @@ impl Node {
             listeners: kafka.into_iter().collect(),
             rack: self.params.has_kafka_clients().then(|| host(self.id)),
             labels: BTreeMap::new(),
-            features: FeatureRange::THIS_RELEASE,
+            features: self.upgrade.start(self.id),
         }
     }
 }

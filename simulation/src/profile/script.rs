@@ -5,6 +5,7 @@
 mod queues;
 mod raft;
 mod services;
+mod upgrade;
 
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ pub struct Script {
 impl Script {
     /// Returns all scripts.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        [raft::SCRIPTS, queues::SCRIPTS, services::SCRIPTS].into_iter().flatten()
+        [raft::SCRIPTS, queues::SCRIPTS, services::SCRIPTS, upgrade::SCRIPTS].into_iter().flatten()
     }
 
     /// Returns the script that exposes a mutant.
@@ -100,7 +101,8 @@ mod tests {
             let (name, params) = (script.name, script.params(1));
             assert_eq!(Script::all().filter(|it| it.name == name).count(), 1, "{name}");
             assert_eq!(params.raft.validate(), Ok(()), "{name}");
-            let plan = Nemesis::new(&params, 0, &[]).plan();
+            let mut plan = Nemesis::new(&params, 0, &[]).plan();
+            plan.truncate(plan.len() - params.upgrade.raises.len());
             assert_eq!(plan.is_empty(), params.kinds.is_empty(), "{name}");
             assert!(plan.windows(2).all(|pair| pair[0].until < pair[1].at), "{name}");
         }
