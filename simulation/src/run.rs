@@ -331,7 +331,6 @@ impl Run {
             has_scenario: self.cluster.params.scenario.is_some(),
             decisions: self.decisions.clone(),
             growth_steps: self.growth_steps.clone(),
-            level: self.cluster.upgrade.reached.subscribe(),
             rng,
         }
     }
@@ -407,9 +406,9 @@ impl Run {
         if self.awaits_restore() && kind.is_restartable() {
             self.add_restartable(name, kind, context);
         } else if kind.is_read_only() {
-            self.add(name, workload::run(kind, context));
+            self.add(name, self.run_at_its_level(kind, context));
         } else {
-            self.add_on(ClientHost::Writers(id.0), name, Box::pin(workload::run(kind, context)));
+            self.add_on(ClientHost::Writers(id.0), name, self.run_at_its_level(kind, context));
         }
     }
 

@@ -43,7 +43,6 @@ use std::time::Duration;
 
 pub use kontiki_checks::names::*;
 use kontiki_client::{Client, Connect, Connecting, Error, Options};
-use kontiki_state::catalog::FeatureLevel;
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
@@ -340,8 +339,6 @@ pub struct Context {
     pub decisions: Decisions,
     /// The number of times that shards have been added and their topics and queues created.
     pub growth_steps: watch::Sender<u32>,
-    /// The feature level that all nodes and data shards have reached.
-    pub level: watch::Receiver<FeatureLevel>,
 }
 
 /// Runs a workload until the client is stopped.
@@ -349,7 +346,7 @@ pub struct Context {
 /// # Errors
 /// Fails on behavior that no injected fault can explain.
 pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
-    context.wait_for_start(kind).await;
+    growth::wait_for_start(kind, &mut context).await;
     match kind {
         Workload::IdempotentProducer | Workload::GrownProducer => produce::run(context, true).await,
         Workload::PlainProducer => produce::run(context, false).await,
@@ -444,12 +441,6 @@ impl Connect for Network {
 }
 
 impl Context {
-    /// Waits until the cluster has the workload's feature level, topics and queues.
-    async fn wait_for_start(&mut self, kind: Workload) {
-        self.level.wait_for(|it| *it >= kind.level()).await.expect("the cluster has a sender");
-        growth::wait_for_start(kind, self).await;
-    }
-
     fn stopped(&self) -> bool {
         *self.stop.borrow()
     }

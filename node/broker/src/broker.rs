@@ -326,10 +326,9 @@ impl Broker {
         self.cluster.latest()
     }
 
-    /// Returns the feature level in this node's copy of the catalog.
-    #[must_use]
-    pub fn feature_level(&self) -> kontiki_state::catalog::FeatureLevel {
-        self.services.node.feature_level()
+    /// Reads this node's copy of the catalog.
+    pub fn with_catalog<T>(&self, read: impl FnOnce(&Catalog) -> T) -> T {
+        self.node().catalog.read(read)
     }
 
     /// Whether this node's copy of the catalog lists `node` as permanently removed.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kontiki_client::{Client, v1};
-use kontiki_state::catalog::{FeatureLevel, FeatureRange};
+use kontiki_state::catalog::{Catalog, FeatureLevel, FeatureRange};
 use kontiki_state::partition::read;
 use kontiki_storage::id::ShardId;
 use tokio::sync::watch;
@@ -134,6 +134,21 @@ impl Cluster {
         outdated.is_empty()
     }
 
+    /// Checks that no shard is moving, unless the feature level makes it safe to redirect a move.
+    ///
+    /// # Errors
+    /// Returns the reason why an operator must wait.
+    pub fn require_safe_move(&self) -> Result<(), String> {
+        let is_moving = |catalog: &Catalog| catalog.placements().any(|it| it.target.is_some());
+        let mut brokers = self.running_nodes().filter_map(|node| self.nodes[&node].broker());
+        if self.upgrade.level() < FeatureLevel::CONFIRMED_CANCEL
+            && brokers.any(|it| it.with_catalog(is_moving))
+        {
+            return Err("a shard is moving, and the feature level cannot redirect it".to_owned());
+        }
+        Ok(())
+    }
+
     /// Records the level that all nodes and data shards have reached, if it has risen.
     ///
     /// # Errors
@@ -141,8 +156,9 @@ impl Cluster {
     pub fn observe_level(&mut self) -> Result<(), String> {
         let mut reached = FeatureLevel::NEWEST;
         for node in self.members() {
-            let broker = self.nodes[&node].broker();
-            let level = broker.map_or(FeatureLevel::OLDEST, |it| it.feature_level());
+            let read = |catalog: &Catalog| Some(catalog.cluster()?.feature_level);
+            let level = self.nodes[&node].broker().and_then(|it| it.with_catalog(read));
+            let level = level.unwrap_or(FeatureLevel::OLDEST);
             if level > self.upgrade.newest_of(node) {
                 return Err(format!("the level is {level}, although n{node} does not support it"));
             }

@@ -4,11 +4,12 @@ use kontiki_state::catalog::FeatureLevel;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
-use super::{BOOTSTRAP_MS, CLIENTS_MS, POLL_MS, Run, violation_of};
+use super::{BOOTSTRAP_MS, CLIENTS_MS, ClientFuture, POLL_MS, Run, violation_of};
 use crate::check::Violation;
 use crate::cluster::{ClientHost, LAG_MAX};
 use crate::entropy::derive_seed;
 use crate::history::Ms;
+use crate::workload::{self, Context, Workload};
 
 /// The number under which the restarts after the faults count against the fault budget.
 const LATE_RESTARTS: usize = usize::MAX;
@@ -37,6 +38,15 @@ impl Run {
         let is_growing = params.bootstrap_nodes < params.nodes;
         self.poll_upgrade(BOOTSTRAP_MS, |run| {
             is_growing || run.cluster.health_problems(0).is_empty()
+        })
+    }
+
+    /// Returns a client's work, which begins once the cluster has the level that it needs.
+    pub(super) fn run_at_its_level(&self, kind: Workload, context: Context) -> ClientFuture {
+        let mut level = self.cluster.upgrade.reached.subscribe();
+        Box::pin(async move {
+            level.wait_for(|it| *it >= kind.level()).await.expect("the cluster has a sender");
+            Box::pin(workload::run(kind, context)).await
         })
     }
 
