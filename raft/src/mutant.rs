@@ -48,9 +48,6 @@ pub enum Mutant {
     PurgeDuringSnapshot,
     /// A leader whose syncs hang keeps its leadership.
     LeadWhileStalled,
-    /// While a disk sync hangs, timer ticks keep queuing up until openraft's internal channel is
-    /// full.
-    TicksFillChannel,
     /// Heartbeats time out after `heartbeat_ms`, even if the network round trip takes longer.
     ShortHeartbeatTimeout,
     /// A node keeps using a connection to a peer's address, although a different node answers

@@ -56,8 +56,7 @@ pub enum Scenario {
     LeaderStall,
     /// A follower's syncs hang.
     FollowerStall,
-    /// A follower's disk hangs while it stores a Raft vote, for so long that openraft's internal
-    /// event channel fills up.
+    /// A follower's disk hangs while it stores a Raft vote, for hundreds of heartbeats.
     LongStall,
     /// All payloads on the leader's disk become unreadable.
     UnreadableLeader,
@@ -383,7 +382,7 @@ fn inject(
         Scenario::LongStall => {
             cluster.nodes[&follower].set_stalled(true);
             // Transfer leadership, so that the stalled follower must write a vote to disk.
-            // openraft's timer ticks pile up while it waits for that write.
+            // That write blocks openraft's core task.
             let transfer =
                 AdminCommand::Transfer { shard: SHARD, to: other, through: Some(leader) };
             cluster.operator.command(transfer);

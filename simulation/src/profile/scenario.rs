@@ -27,8 +27,7 @@ impl SeedParams {
                 self.broker.route = kontiki_broker::Options::default().route;
             }
             Scenario::LongStall => {
-                // Short timeouts make openraft tick every 4 ms, so that a disk stall of about 16 s
-                // fills its internal channel of 4,096 slots.
+                // With short timeouts, the stall spans as many timer events as one of minutes.
                 self.raft = kontiki_raft::Options {
                     heartbeat_ms: 24,
                     heartbeat_gather_ms: 4,

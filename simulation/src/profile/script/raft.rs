@@ -103,11 +103,6 @@ pub(super) const SCRIPTS: &[Script] = &[
         configure: |it| scenario(it, Scenario::LeaderStall),
     },
     Script {
-        name: "script-long-stall",
-        mutants: &["ticks-fill-channel"],
-        configure: |it| scenario(it, Scenario::LongStall),
-    },
-    Script {
         name: "script-unreadable-leader",
         mutants: &["ignore-read-errors"],
         configure: |it| scenario(it, Scenario::UnreadableLeader),
