@@ -3,7 +3,7 @@
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
-use kontiki_state::catalog::NodeState;
+use kontiki_state::catalog::{FeatureLevel, NodeState};
 use kontiki_storage::id::{NodeId, ShardId};
 
 use super::Resource;
