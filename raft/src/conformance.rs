@@ -196,7 +196,7 @@ impl Machine for Stateless {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads};
+    use kontiki_storage::memory::{Device, Disk, MemoryEngine};
     use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 
     use super::*;
@@ -204,8 +204,7 @@ mod tests {
 
     fn storage() -> TestStorage<()> {
         let disk = Disk::new();
-        let payloads = MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default());
-        (MemoryEngine::open(&disk), payloads, ())
+        (MemoryEngine::open(&disk), disk.open_payloads(), ())
     }
 
     #[tokio::test(start_paused = true)]
@@ -228,11 +227,7 @@ mod tests {
     async fn payloads_are_stored_in_log_rows_while_the_disk_is_full() {
         let disk = Disk::new();
         let builder = Builder { options: Options::default(), storage };
-        let open = || {
-            let options = kontiki_storage::memory::Options::default();
-            let payloads = MemoryPayloads::open(&disk, options);
-            builder.open(MemoryEngine::open(&disk), payloads).unwrap().0
-        };
+        let open = || builder.open(MemoryEngine::open(&disk), disk.open_payloads()).unwrap().0;
         let large = Payload::in_memory(vec![7; 100_000].into());
         let commands = vec![Command { bytes: Bytes::new(), payloads: vec![large] }];
         let payload = EntryPayload::Normal(Proposal { time_ms: 0, commands });

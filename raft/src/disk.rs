@@ -209,6 +209,7 @@ mod tests {
             assert!(errors.is_empty(), "{device:?}");
             disk.faults().fail_next_sync(device);
             let staging = &node.0.staging;
+            staging.payloads.append(0.into(), &["unsynced".into()]).unwrap();
             let cause = match device {
                 Device::Rows => staging.engine.sync().await.unwrap_err(),
                 Device::Payloads => staging.payloads.sync().await.unwrap_err(),

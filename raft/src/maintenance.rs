@@ -55,6 +55,14 @@ pub(crate) async fn run(node: Weak<NodeInner>) {
     }
 }
 
+impl RaftNode {
+    /// Returns the number of payload bytes that compaction has moved since the start.
+    #[must_use]
+    pub fn compacted_bytes(&self) -> u64 {
+        self.0.metrics.compacted_bytes.get()
+    }
+}
+
 fn new_compactor(node: &RaftNode) -> Compactor {
     let staging = &node.0.staging;
     Compactor::new(

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures_util::stream;
 use kontiki_storage::Accounting;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
-use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
+use kontiki_storage::memory::{Disk, MemoryEngine};
 use tokio::net::TcpListener;
 use tonic::transport::{Channel, Endpoint, Server};
 
@@ -42,7 +42,7 @@ pub(crate) fn config(node: NodeId, disk: &Disk) -> RaftNodeConfig {
         options: Options::default(),
         accounting: Arc::new(Accounting::open(engine.as_ref()).unwrap()),
         engine,
-        payloads: MemoryPayloads::open(disk, kontiki_storage::memory::Options::default()),
+        payloads: disk.open_payloads(),
         dialer: Arc::new(PlaintextDialer),
         machines: Arc::new(NO_COMMANDS),
         clock: Arc::new(|| 0),

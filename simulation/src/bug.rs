@@ -1,7 +1,8 @@
-//! Mutants: deliberate bugs in the Raft layer and the broker that the checks must detect.
+//! Mutants: deliberate bugs in storage, the Raft layer and the broker that the checks must detect.
 
 use kontiki_raft::mutant::{self as raft_mutant, Mutant as RaftMutant};
 use kontiki_state::mutant::{self as state_mutant, Mutant as StateMutant};
+use kontiki_storage::mutant::{self as storage_mutant, Mutant as StorageMutant};
 use strum::VariantArray as _;
 
 /// A mutant: a deliberate bug that can be enabled for a run.
@@ -12,6 +13,8 @@ pub enum Bug {
     /// A bug in a state machine or the broker. All replicas make the same mistake, so they still
     /// agree.
     Queues(StateMutant),
+    /// A bug in the segment files.
+    Storage(StorageMutant),
 }
 
 impl Bug {
@@ -19,6 +22,7 @@ impl Bug {
     pub fn all() -> impl Iterator<Item = Self> {
         let raft = RaftMutant::VARIANTS.iter().copied().map(Self::Raft);
         raft.chain(StateMutant::VARIANTS.iter().copied().map(Self::Queues))
+            .chain(StorageMutant::VARIANTS.iter().copied().map(Self::Storage))
     }
 
     /// Returns the bug's name on the command line.
@@ -27,6 +31,7 @@ impl Bug {
         match self {
             Self::Raft(bug) => bug.into(),
             Self::Queues(bug) => bug.into(),
+            Self::Storage(bug) => bug.into(),
         }
     }
 
@@ -35,6 +40,7 @@ impl Bug {
         match self {
             Self::Raft(bug) => raft_mutant::arm(bug),
             Self::Queues(bug) => state_mutant::arm(bug),
+            Self::Storage(bug) => storage_mutant::arm(bug),
         }
     }
 }

@@ -4,12 +4,11 @@
 //! Modules: `node` (one node), `net` (its connections), `clock` (its clock), `operator` (admin
 //! requests), `links` (network partitions), `health` (health checks), `dump` (disk contents),
 //! `logs` (log capture), `outages` (when nodes were down or cut off), `addresses` (peer address
-//! resolution), `capacity` (small disks), `payloads` (unreadable payloads), `pause` (paused
+//! resolution), `payloads` (unreadable payloads), `pause` (paused
 //! processes), `clients` (their hosts), and `dialer`, `network` and `socket` (connections between
 //! nodes, and their bandwidth). `upgrade` has their releases.
 
 mod addresses;
-mod capacity;
 mod clients;
 mod clock;
 mod dialer;
@@ -68,7 +67,8 @@ pub enum StopMode {
         /// Seed for the random choice of which unsynced writes survive.
         seed: u64,
     },
-    /// A power loss during the last write: that write is lost, and all earlier ones survive.
+    /// A power loss during the last write: that write is lost or torn, and all earlier ones
+    /// survive.
     TornWrite,
     /// A power loss after which the disk is empty.
     DiskLost,
@@ -305,10 +305,7 @@ impl Cluster {
         match mode {
             StopMode::Killed => faults.crash(CrashRetention::ALL),
             StopMode::PowerLoss { seed } => drop(faults.crash_seeded(seed)),
-            StopMode::TornWrite => faults.crash(CrashRetention {
-                writes: unsynced.writes.saturating_sub(1),
-                appends: unsynced.appends.saturating_sub(1),
-            }),
+            StopMode::TornWrite => faults.crash_in_write(),
             StopMode::DiskLost => self.nodes[&id].replace_disk(),
         }
         if !is_kill && unsynced.writes > 0 {

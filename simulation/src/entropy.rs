@@ -24,6 +24,9 @@ pub fn arm(seed: u64) {
     STATE.set(seed);
     NOW_NS.set(0);
     ARMED.set(true);
+    // ring calls the kernel directly.
+    // SAFETY: the pointer and the length are those of a mutable slice.
+    kontiki_encryption::replace_random(|it| unsafe { fill(it.as_mut_ptr().cast(), it.len()) });
 }
 
 /// Sets the simulated time that has elapsed since the start of the run.

@@ -98,6 +98,7 @@ pub const KINDS: &[FaultKind] = &[
     disks::FULL,
     disks::SLOW_DISK,
     disks::SYNC_ERROR,
+    disks::FILE_SYNC_ERROR,
     corruption::BIT_FLIP,
     corruption::LOST_DISK,
     clocks::JUMP,

@@ -261,8 +261,11 @@ impl Run {
         (check::ONE_CLUSTER.run)(&self.evidence)
     }
 
-    /// Fails the run if a node has waited for a disk read on its runtime.
+    /// Fails the run if a node has lost a payload, or waited for a disk read on its runtime.
     fn check_reads(&self) -> Result<(), Violation> {
+        if let Some(text) = self.cluster.take_payload_loss() {
+            return Err(violation_of("lost-payload", text, self.cluster.now()));
+        }
         for (id, node) in &self.cluster.nodes {
             let blocked = node.disk().faults().take_blocked();
             if !blocked.is_zero() {

@@ -10,17 +10,17 @@
 mod cache;
 mod directory;
 mod erase;
-mod format;
+pub(crate) mod format;
 mod loader;
 mod options;
-mod positional_io;
+mod os;
 mod reader;
 mod recovery;
 mod release;
+pub(crate) mod system;
 mod table;
 mod writer;
 
-use std::fs::File;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -29,19 +29,22 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_encryption::Key;
 
-pub use self::directory::create_private_dir;
 pub use self::options::{InvalidOption, Options};
+pub use self::os::create_private_dir;
 pub use self::reader::SegmentReader;
 
 use self::cache::Evictions;
 use self::directory::Directory;
 use self::loader::Loader;
+use self::os::OsDirectory;
 use self::release::Releaser;
+use self::system::{FileSystem, Mode};
 use self::table::SegmentTable;
 use self::writer::Writer;
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::journaled::AppendedPayload;
+use crate::mutant::{self, Mutant};
 use crate::payload::{
     PayloadLocation, PayloadStats, Payloads, PinBarrier, SegmentInfo, SegmentPin,
 };
@@ -89,9 +92,29 @@ impl Files {
         key: Option<Key>,
         journaled: &[AppendedPayload],
     ) -> Result<Self, Error> {
+        Self::restore_on(|| OsDirectory::lock(directory), directory, options, key, journaled)
+    }
+
+    /// Like [`restore`](Self::restore), on the file system that `open` returns. `path` names it in
+    /// errors.
+    pub(crate) fn restore_on<F: FileSystem + 'static>(
+        open: impl FnOnce() -> Result<F, Error>,
+        path: &Path,
+        options: Options,
+        key: Option<Key>,
+        journaled: &[AppendedPayload],
+    ) -> Result<Self, Error> {
         let invalid = |e| std::io::Error::new(std::io::ErrorKind::InvalidInput, e);
         options.validate().map_err(|e| Error::io("validating options", invalid(e)))?;
-        let directory = Directory::open(directory, options.free_bytes_min, key)?;
+        let directory = Directory::new(Box::new(open()?), path, options.free_bytes_min, key);
+        Self::recover(directory, options, journaled)
+    }
+
+    fn recover(
+        directory: Directory,
+        options: Options,
+        journaled: &[AppendedPayload],
+    ) -> Result<Self, Error> {
         recovery::restore(&directory, journaled)?;
         let ids = directory.list()?;
         let last = ids.last().copied().unwrap_or_default();
@@ -111,6 +134,10 @@ impl Files {
             }
             Err(error) => return Err(error),
         }
+        let releaser = match directory.system.simulated() {
+            Some(_) => Releaser::default(),
+            None => Releaser::start().map_err(|e| Error::io("starting the release thread", e))?,
+        };
         let (directory, table) = (Arc::new(directory), Arc::new(table));
         Ok(Self {
             loader: Loader::new(Arc::clone(&directory), Arc::clone(&table)),
@@ -118,7 +145,7 @@ impl Files {
             options,
             table,
             pins: Arc::default(),
-            releaser: Releaser::start().map_err(|e| Error::io("starting the release thread", e))?,
+            releaser,
             evictions: Evictions::default(),
             writer: Mutex::new(writer),
             syncing: Mutex::new(()),
@@ -126,6 +153,15 @@ impl Files {
             appended_bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
         })
+    }
+
+    /// Like [`read`](Payloads::read), but a failure has no effect on the store, and the read is not
+    /// measured.
+    ///
+    /// # Errors
+    /// As for `read`.
+    pub fn peek(&self, at: PayloadLocation) -> Result<Bytes, Error> {
+        self.loader.read_blocking(at)
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
@@ -156,12 +192,13 @@ impl Files {
         }
         self.syncs.fetch_add(1, Ordering::Relaxed);
         for (id, file) in &unsynced.files {
-            rustix::fs::fdatasync(file).map_err(|e| {
+            let retry = |e| if mutant::is(Mutant::RetryFailedSync) { file.sync() } else { Err(e) };
+            file.sync().or_else(retry).map_err(|e| {
                 let op = format!("syncing {}", self.directory.path(*id).display());
                 self.poison_with(Error::io(op, e.into()))
             })?;
         }
-        if unsynced.directory {
+        if unsynced.directory && !mutant::is(Mutant::SkipDirectorySync) {
             self.directory.sync().map_err(|error| self.poison_with(error))?;
         }
         Ok(())
@@ -190,8 +227,7 @@ impl Files {
         // Every reader takes a pin, so the I/O below must not run under the lock of the pins.
         let segment = self.pins.unless_pinned(id, || self.table.take(id)).flatten();
         let Some(segment) = segment else { return Ok(false) };
-        let open = || File::options().write(true).open(self.directory.path(id)).ok();
-        let file = is_paced.then(open).flatten();
+        let file = is_paced.then(|| self.directory.system.open(id, Mode::Write).ok()).flatten();
         // Make the newest segment file durable before removing this one. If a crash lost both, the
         // removed segment's id could be reused.
         // A concurrent sync must not return before this one has finished.
@@ -229,21 +265,39 @@ impl Payloads for Files {
         let appended = writer.append(&self.directory, &self.table, &self.options, shard, &payloads);
         let locations = appended.map_err(|error| self.poison_with(error))?;
         self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if let Some(disk) = self.directory.system.simulated() {
+            disk.record_payloads(&locations);
+        }
         Ok(locations)
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(async { crate::blocking::run(|| self.sync_blocking()) })
+        Box::pin(async {
+            let Some(disk) = self.directory.system.simulated() else {
+                return crate::blocking::run(|| self.sync_blocking());
+            };
+            let finished = disk.run_sync(&|| self.sync_blocking());
+            finished.await
+        })
     }
 
     fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
-        let read_cold = || self.loader.cold.run(|| self.loader.read_blocking(at));
-        self.read_cached(at)
+        let read_cold = || {
+            if let Some(disk) = self.directory.system.simulated() {
+                disk.record_blocking_read();
+            }
+            self.loader.cold.run(|| self.loader.read_blocking(at))
+        };
+        self.loader
+            .read_cached(at)
             .map_or_else(read_cold, Ok)
             .inspect_err(|error| self.read_failed(at, error))
     }
 
     fn read_cached(&self, at: PayloadLocation) -> Option<Bytes> {
+        if mutant::is(Mutant::ReadOnRuntime) {
+            return self.read(at).ok();
+        }
         self.loader.read_cached(at)
     }
 

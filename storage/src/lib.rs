@@ -1,9 +1,9 @@
 //! Node-local storage: ordered rows in an [`Engine`](engine::Engine), large payloads in
 //! [segments](payload), and the ids and keys that identify them.
 //!
-//! This crate contains the traits and shared types, the in-memory implementations with fault
-//! injection, and the segment files. The production engine (RocksDB) is a separate crate. Nothing
-//! here interprets the meaning of a row.
+//! This crate contains the traits and shared types, the segment files, and a simulated disk with
+//! fault injection. The production engine (RocksDB) is a separate crate. Nothing here
+//! interprets the meaning of a row.
 
 pub mod accounting;
 pub mod batch;
@@ -20,6 +20,7 @@ pub mod id;
 pub mod journaled;
 pub mod key;
 pub mod memory;
+pub mod mutant;
 pub mod payload;
 mod pins;
 pub mod range;

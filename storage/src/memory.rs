@@ -1,14 +1,14 @@
-//! An in-memory engine and payload store, on a simulated [`Disk`] that loses and corrupts data on
-//! demand.
+//! A simulated [`Disk`] that loses and corrupts data on demand. It holds the rows of an in-memory
+//! engine, and a file system for the [segment files](crate::files).
 //!
 //! The disk outlives its handles: after a [crash](Faults::crash), existing handles fail every call,
 //! and newly opened ones see the surviving data. At most one engine and one payload store are in
 //! use at a time; opening one makes older handles of the same kind stale. Nothing here is random or
-//! depends on time, except for injected delays and stalls.
+//! depends on time, except for injected delays and stalls, and encryption.
 
 mod engine;
 mod faults;
-mod payloads;
+mod files;
 mod rows;
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,9 +16,9 @@ use std::time::Duration;
 
 pub use engine::MemoryEngine;
 pub use faults::{CrashRetention, Device, Faults, ReadError, ReadLatency};
-pub use payloads::{MemoryPayloads, Options};
 
 use crate::error::Error;
+use crate::files::{Files, Options};
 
 /// Interval at which a stalled sync checks whether the stall has ended.
 const STALL_POLL: Duration = Duration::from_millis(10);
@@ -27,7 +27,7 @@ const STALL_POLL: Duration = Duration::from_millis(10);
 #[derive(Clone, Default)]
 pub struct Disk {
     rows: Arc<Mutex<engine::RowsDevice>>,
-    payloads: Arc<Mutex<payloads::PayloadsDevice>>,
+    files: Arc<Mutex<files::FilesDevice>>,
 }
 
 impl Disk {
@@ -37,11 +37,46 @@ impl Disk {
         Self::default()
     }
 
+    /// Creates an empty disk whose segment files are encrypted with a new key.
+    #[must_use]
+    pub fn encrypted() -> Self {
+        let disk = Self::new();
+        disk.files().key = Some(kontiki_encryption::Key::generate());
+        disk
+    }
+
+    /// Opens the segment files as a starting node does: restores the journaled payloads, recovers
+    /// the segments, and starts a new one.
+    ///
+    /// # Errors
+    /// As for [`Files::restore`].
+    pub fn open_files(&self, options: Options) -> Result<Arc<Files>, Error> {
+        let journaled = crate::journaled::read(&self.view())?;
+        let (epoch, key) = {
+            let mut device = self.files();
+            device.has_reserve = true;
+            (device.end_process(), device.key.clone())
+        };
+        let open = || Ok(files::DirectoryHandle { disk: self.clone(), epoch });
+        let opened = Files::restore_on(open, "segments".as_ref(), options, key, &journaled);
+        self.files().has_reserve = false;
+        opened.map(Arc::new)
+    }
+
+    /// Like [`open_files`](Self::open_files), with the default options.
+    ///
+    /// # Panics
+    /// If an injected fault prevents it.
+    #[must_use]
+    pub fn open_payloads(&self) -> Arc<Files> {
+        self.open_files(Options::default()).expect("no fault prevents opening the segments")
+    }
+
     /// Returns a copy of this disk that contains only the synced data.
     #[must_use]
     pub fn copy(&self) -> Self {
-        let (rows, payloads) = (self.rows().clone(), self.payloads().clone());
-        let copy = Self { rows: Arc::new(rows.into()), payloads: Arc::new(payloads.into()) };
+        let (rows, files) = (self.rows().clone(), self.files().clone());
+        let copy = Self { rows: Arc::new(rows.into()), files: Arc::new(files.into()) };
         copy.faults().crash(CrashRetention::SYNCED);
         copy
     }
@@ -62,7 +97,7 @@ impl Disk {
     async fn wait_while_stalled(&self, device: Device) {
         let is_stalled = || match device {
             Device::Rows => self.rows().status.fault_settings.stalled,
-            Device::Payloads => self.payloads().status.fault_settings.stalled,
+            Device::Payloads => self.files().status.fault_settings.stalled,
         };
         while is_stalled() {
             tokio::time::sleep(STALL_POLL).await;
@@ -73,8 +108,8 @@ impl Disk {
         self.rows.lock().expect("lock is not poisoned")
     }
 
-    fn payloads(&self) -> MutexGuard<'_, payloads::PayloadsDevice> {
-        self.payloads.lock().expect("lock is not poisoned")
+    fn files(&self) -> MutexGuard<'_, files::FilesDevice> {
+        self.files.lock().expect("lock is not poisoned")
     }
 }
 
@@ -111,23 +146,17 @@ impl DeviceStatus {
         }
     }
 
-    fn check_space(&self, op: &'static str) -> Result<(), Error> {
-        if self.fault_settings.full { Err(Error::Full { op, free: 0, limit: 1 }) } else { Ok(()) }
-    }
-
     fn free_bytes(&self) -> u64 {
         if self.fault_settings.full { 0 } else { u64::MAX }
     }
 
     /// Completes a simulated sync. Returns false if an injected fault makes the sync silently do
     /// nothing.
-    fn finish_sync(&mut self, epoch: u64, device: &str) -> Result<bool, Error> {
+    fn finish_sync(&mut self, epoch: u64) -> Result<bool, Error> {
         self.check_writable(epoch)?;
         if std::mem::take(&mut self.fault_settings.fail_sync) {
-            let error = Error::io(
-                format!("syncing in-memory {device}"),
-                std::io::Error::other("injected sync failure"),
-            );
+            let error =
+                Error::io("syncing in-memory rows", std::io::Error::other("injected sync failure"));
             self.poison = Some(error.to_string());
             return Err(error);
         }

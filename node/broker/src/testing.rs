@@ -12,8 +12,8 @@ use std::time::Duration;
 use kontiki_raft::Dialer;
 use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_storage::id::NodeId;
+use kontiki_storage::memory::MemoryEngine;
 pub use kontiki_storage::memory::{Device, Disk};
-use kontiki_storage::memory::{MemoryEngine, MemoryPayloads};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
@@ -50,7 +50,7 @@ pub fn start(disk: &Disk, begin_ms: i64) -> BrokerConfig {
             features: FeatureRange::THIS_RELEASE,
         },
         engine: MemoryEngine::open(disk),
-        payloads: MemoryPayloads::open(disk, kontiki_storage::memory::Options::default()),
+        payloads: disk.open_payloads(),
         dialer: Arc::new(NoPeers),
         clock: Arc::new(move || begin_ms + started.elapsed().as_millis() as i64),
         random: Arc::new(move || u128::from(numbers.fetch_add(1, Ordering::SeqCst)).to_be_bytes()),

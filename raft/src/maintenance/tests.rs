@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::key::{self, Space};
-use kontiki_storage::memory::{self, CrashRetention, Device, Disk, MemoryPayloads};
-use kontiki_storage::{Family, WriteBatch};
+use kontiki_storage::memory::{CrashRetention, Device, Disk};
+use kontiki_storage::{Family, WriteBatch, files};
 
 use super::*;
 use crate::conformance::Stateless;
@@ -20,7 +20,8 @@ const DISCARD: Stateless = Stateless(|_| Ok(Bytes::new()));
 /// Starts a node that leads two shards. Each segment holds one payload.
 async fn start(disk: &Disk, options: Options) -> RaftNode {
     let mut config = tests::config(NodeId(1), disk);
-    config.payloads = MemoryPayloads::open(disk, memory::Options { segment_bytes: 8 << 10 });
+    let segments = files::Options { segment_bytes: 8 << 10, ..files::Options::default() };
+    config.payloads = disk.open_files(segments).unwrap();
     config.machines = Arc::new(DISCARD);
     // Ignore fatal errors: the tests crash the simulated disk under a running node, which raises
     // one.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kontiki_storage::engine::{KeyRange, Row};
 use kontiki_storage::id::{NodeId, Offset, PartitionId, ReplicaId, SegmentId, ShardId};
 use kontiki_storage::key::{self, Space};
-use kontiki_storage::memory::{Disk, MemoryPayloads};
+use kontiki_storage::memory::Disk;
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::{BatchRow, Sizes};
 use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
@@ -188,13 +188,14 @@ impl Cluster {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         self.peers.insert(id, listener.local_addr().unwrap().to_string());
         let disk = &self.disks[index];
-        let segments = kontiki_storage::memory::Options { segment_bytes: 4 << 20 };
+        let segments =
+            kontiki_storage::files::Options { segment_bytes: 4 << 20, ..Default::default() };
         // This opens the payload store too, so it must precede the one that is used.
         let defaults = super::config(id, disk);
         let config = RaftNodeConfig {
             options: self.options.clone(),
             machines: Arc::new(BatchMachine(Space::first(SHARD))),
-            payloads: MemoryPayloads::open(disk, segments),
+            payloads: disk.open_files(segments).unwrap(),
             clock: Arc::new(|| 1_000_000),
             ..defaults
         };

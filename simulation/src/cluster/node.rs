@@ -10,12 +10,13 @@ use kontiki_amqp::{Gateway, Registry, serve_connection};
 use kontiki_broker::{Broker, BrokerConfig};
 use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_state::catalog::{DiskId, KAFKA_LISTENER, NodeSpec};
+use kontiki_storage::files::Files;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
-use kontiki_storage::memory::{Device, Disk, MemoryEngine, MemoryPayloads, ReadLatency};
+use kontiki_storage::memory::{Device, Disk, MemoryEngine, ReadLatency};
+use kontiki_storage::payload::PayloadLocation;
 use tokio::runtime::Handle;
 use tonic::transport::Server;
 
-use super::capacity::BoundedPayloads;
 use super::clock::NodeClock;
 use super::dialer::{DATA_KEEPALIVE_FACTOR, PeerDialer};
 use super::net::{Connector, TracedStream, listen};
@@ -59,9 +60,14 @@ pub struct Node {
     /// The broker of the running process.
     broker: Mutex<Option<Broker>>,
     /// The payload store of the running process.
-    payloads: Mutex<Option<Arc<MemoryPayloads>>>,
+    payloads: Mutex<Option<Arc<Files>>>,
     disk: Mutex<Disk>,
-    capacity: Arc<AtomicU64>,
+    /// The size of the disk in bytes; `u64::MAX` if it is unlimited.
+    capacity: AtomicU64,
+    /// The payloads that the disk has lacked at a start.
+    lost_payloads: Mutex<Vec<PayloadLocation>>,
+    /// The bytes that compaction has moved in earlier processes.
+    compacted_bytes: AtomicU64,
     starts: AtomicU64,
     /// Delay, at the node's next start, between accepting peer connections and opening its Raft
     /// replicas.
@@ -94,7 +100,9 @@ impl Node {
             broker: Mutex::default(),
             payloads: Mutex::default(),
             disk: Mutex::default(),
-            capacity: Arc::new(AtomicU64::new(params.disk_bytes(id))),
+            capacity: AtomicU64::new(params.disk_bytes(id)),
+            lost_payloads: Mutex::default(),
+            compacted_bytes: AtomicU64::new(0),
             starts: AtomicU64::new(0),
             opening_ms: AtomicU64::new(0),
             params: Arc::clone(params),
@@ -117,7 +125,7 @@ impl Node {
 
     /// Replaces the disk with an empty one. The node must be stopped.
     pub fn replace_disk(&self) {
-        self.set_disk(Disk::new());
+        self.set_disk(if self.params.is_encrypted() { Disk::encrypted() } else { Disk::new() });
     }
 
     /// Replaces the disk. The node must be stopped.
@@ -127,6 +135,8 @@ impl Node {
             miss_percent: if self.params.read_ms == 0 { 0 } else { COLD_PERCENT },
             seed: derive_seed(self.params.seed, &format!("cache {}", self.id)),
         });
+        let capacity = self.capacity.load(Ordering::Relaxed);
+        disk.faults().set_capacity((capacity < u64::MAX).then_some(capacity));
         *lock(&self.disk) = disk;
         self.set_sync_ms(self.params.sync_ms);
     }
@@ -134,10 +144,22 @@ impl Node {
     /// Removes the limit on the disk's capacity.
     pub fn enlarge_disk(&self) {
         self.capacity.store(u64::MAX, Ordering::Relaxed);
+        self.disk().faults().set_capacity(None);
+    }
+
+    /// Takes the payloads that a replica referred to at a start, but that were missing or corrupt.
+    pub fn take_lost_payloads(&self) -> Vec<PayloadLocation> {
+        std::mem::take(&mut lock(&self.lost_payloads))
+    }
+
+    /// Returns the number of payload bytes that compaction has moved.
+    pub fn compacted_bytes(&self) -> u64 {
+        let running = self.broker().map_or(0, |broker| broker.raft().compacted_bytes());
+        self.compacted_bytes.load(Ordering::Relaxed) + running
     }
 
     /// Returns the payload store if the node is running.
-    pub fn payloads(&self) -> Option<Arc<MemoryPayloads>> {
+    pub fn payloads(&self) -> Option<Arc<Files>> {
         lock(&self.payloads).clone()
     }
 
@@ -181,6 +203,7 @@ impl Node {
     /// Drops the broker and the fatal error of a stopped process.
     pub fn clear_process_state(&self) {
         lock(&self.runtime).take();
+        self.compacted_bytes.store(self.compacted_bytes(), Ordering::Relaxed);
         lock(&self.broker).take();
         lock(&self.payloads).take();
         lock(&self.exit_reason).take();
@@ -201,8 +224,10 @@ impl Node {
 
     async fn run(self: &Arc<Self>) -> Result<(), String> {
         let start_count = self.starts.fetch_add(1, Ordering::Relaxed);
-        let (broker, committer) =
-            Broker::start(self.start_config(start_count)).await.map_err(|e| e.to_string())?;
+        let payloads = self.open_files().map_err(|error| error.to_string())?;
+        let (broker, committer) = Broker::start(self.start_config(start_count, payloads))
+            .await
+            .map_err(|e| e.to_string())?;
         tokio::spawn(committer.run());
         let peers = kontiki_grpc::peer_routes(&broker);
         let grpc = kontiki_grpc::Options {
@@ -258,7 +283,15 @@ impl Node {
         }
     }
 
-    fn start_config(self: &Arc<Self>, start_count: u64) -> BrokerConfig {
+    fn open_files(&self) -> Result<Arc<Files>, kontiki_storage::Error> {
+        let disk = self.disk();
+        let files = disk.open_files(self.params.segments())?;
+        lock(&self.lost_payloads).extend(super::payloads::lost(&disk.view(), &files));
+        *lock(&self.payloads) = Some(Arc::clone(&files));
+        Ok(files)
+    }
+
+    fn start_config(self: &Arc<Self>, start_count: u64, payloads: Arc<Files>) -> BrokerConfig {
         let disk = self.disk();
         let (clock, this_node) = (self.clock.clone(), Arc::clone(self));
         let stream = derive_seed(self.params.seed, &format!("node {} life {start_count}", self.id));
@@ -268,17 +301,14 @@ impl Node {
             let half = |which: &str| derive_seed(stream ^ draw, which);
             (u128::from(half("high")) << 64 | u128::from(half("low"))).to_be_bytes()
         };
-        let options = kontiki_storage::memory::Options { segment_bytes: self.params.segment_bytes };
         let connector = Connector::new(&host(self.id), self.trace.clone())
             .with_addresses(self.addresses.clone());
         let bootstrap_nodes =
             self.bootstrap_nodes.iter().map(|id| (NodeId(*id), self.addresses.advertised(*id)));
-        let store = MemoryPayloads::open(&disk, options);
-        *lock(&self.payloads) = Some(Arc::clone(&store));
         BrokerConfig {
             spec: self.spec(),
             engine: MemoryEngine::open(&disk),
-            payloads: Arc::new(BoundedPayloads { store, capacity: Arc::clone(&self.capacity) }),
+            payloads,
             dialer: Arc::new(PeerDialer::new(connector, &self.network, &self.params)),
             clock: Arc::new(move || clock.now_ms()),
             random: Arc::new(random),

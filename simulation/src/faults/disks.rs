@@ -6,7 +6,8 @@ use rand::rngs::SmallRng;
 use kontiki_storage::memory::Device;
 
 use super::{DEFAULTS, Fault, FaultKind, pick_victim};
-use crate::cluster::{Cluster, host};
+use crate::cluster::{Cluster, StopMode, host};
+use crate::history::Ms;
 
 /// A disk runs out of space.
 pub const FULL: FaultKind = FaultKind {
@@ -139,20 +140,84 @@ pub const SYNC_ERROR: FaultKind = FaultKind {
     description: "a disk sync fails on a node, and the unsynced writes are lost",
     disk: true,
     duration_ms: (500, 2_000),
-    create: |rng| Box::new(SyncError { rng }),
+    create: |rng| Box::new(SyncError { rng, node: 0 }),
     ..DEFAULTS
 };
 
 struct SyncError {
     rng: SmallRng,
+    node: u32,
+}
+
+impl SyncError {
+    /// Whether a sync of a segment file will follow.
+    fn has_appends(&self, cluster: &Cluster) -> bool {
+        cluster.nodes[&self.node].disk().faults().unsynced().appends > 0
+    }
+
+    fn inject(&self, cluster: &mut Cluster, number: usize, device: Device) -> String {
+        cluster.impair(self.node, number);
+        cluster.nodes[&self.node].disk().faults().fail_next_sync(device);
+        format!("{}, {device:?}", host(self.node))
+    }
 }
 
 impl Fault for SyncError {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let node = pick_victim(cluster, &mut self.rng)?;
-        cluster.impair(node, number);
-        let device = if self.rng.random_bool(0.5) { Device::Rows } else { Device::Payloads };
-        cluster.nodes[&node].disk().faults().fail_next_sync(device);
-        Ok(format!("{}, {device:?}", host(node)))
+        self.node = pick_victim(cluster, &mut self.rng)?;
+        let is_file = self.rng.random_bool(0.5) && self.has_appends(cluster);
+        Ok(self.inject(cluster, number, if is_file { Device::Payloads } else { Device::Rows }))
+    }
+
+    fn end(&mut self, cluster: &mut Cluster, _: usize) {
+        // The next sync of a file could come long after the fault.
+        cluster.nodes[&self.node].disk().faults().cancel_sync_failure(Device::Payloads);
+    }
+}
+
+/// A sync fails, and a power loss then reveals which pages the kernel has dropped.
+pub const FILE_SYNC_ERROR: FaultKind = FaultKind {
+    name: "file-sync-error",
+    description: "a sync of a segment file fails and drops its pages; the node then loses power",
+    duration_ms: (2_000, 4_000),
+    create: |rng| {
+        let error = SyncError { rng, node: 0 };
+        Box::new(FileSyncError { error, power_loss_at: 0, has_stopped: false })
+    },
+    ..SYNC_ERROR
+};
+
+/// Time for the next checkpoint, and for the restart after its failure.
+const POWER_LOSS_DELAY_MS: Ms = 1_500;
+
+struct FileSyncError {
+    error: SyncError,
+    power_loss_at: Ms,
+    has_stopped: bool,
+}
+
+impl Fault for FileSyncError {
+    fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
+        self.error.node = pick_victim(cluster, &mut self.error.rng)?;
+        if !self.error.has_appends(cluster) {
+            return Err("no segment file has unsynced writes".to_owned());
+        }
+        self.power_loss_at = cluster.now() + POWER_LOSS_DELAY_MS;
+        Ok(self.error.inject(cluster, number, Device::Payloads))
+    }
+
+    fn tick(&mut self, cluster: &mut Cluster, _: usize) {
+        let SyncError { rng, node } = &mut self.error;
+        if !self.has_stopped && cluster.now() >= self.power_loss_at && cluster.is_up(*node) {
+            self.has_stopped = true;
+            cluster.stop(*node, StopMode::PowerLoss { seed: rng.random() });
+        }
+    }
+
+    fn end(&mut self, cluster: &mut Cluster, number: usize) {
+        self.error.end(cluster, number);
+        if self.has_stopped {
+            cluster.start(self.error.node);
+        }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Any code change alters the run of every seed, so a script must work with nearly any seed.
 
+mod files;
 mod queues;
 mod raft;
 mod services;
@@ -27,7 +28,9 @@ pub struct Script {
 impl Script {
     /// Returns all scripts.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        [raft::SCRIPTS, queues::SCRIPTS, services::SCRIPTS, upgrade::SCRIPTS].into_iter().flatten()
+        [files::SCRIPTS, raft::SCRIPTS, queues::SCRIPTS, services::SCRIPTS, upgrade::SCRIPTS]
+            .into_iter()
+            .flatten()
     }
 
     /// Returns the script that exposes a mutant.

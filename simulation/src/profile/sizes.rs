@@ -1,5 +1,6 @@
 //! The message sizes, disk capacities and copy rates that a seed chooses.
 
+use kontiki_storage::files;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -62,8 +63,9 @@ impl SeedParams {
         let mixes = [Tiny, Mixed, Mixed, Medium, Large];
         self.message_sizes = *mixes.choose(&mut rng).expect("the list is not empty");
         if self.message_sizes >= Medium {
-            // A payload must fit in a segment. The message limit is the lowest permitted one.
-            self.segment_bytes = 2 << 20;
+            // The largest segments are freed in steps.
+            self.segment_bytes *= 3;
+            // The lowest permitted limit.
             self.raft.link_message_bytes_max = 4 << 20;
         }
         let volume = self.message_sizes.volume_bytes();
@@ -87,6 +89,26 @@ impl SeedParams {
             self.raft.free_bytes_append_min = volume / 2;
         }
         self.with_speeds(&[20, 50, 200, 10_000], &[0, 0, 2, 10])
+    }
+
+    /// Whether the segment files are encrypted.
+    #[must_use]
+    pub fn is_encrypted(&self) -> bool {
+        derive_seed(self.seed, "encryption").is_multiple_of(2)
+    }
+
+    /// Returns the settings of the segment files.
+    #[must_use]
+    pub fn segments(&self) -> files::Options {
+        let is_rare = |name| derive_seed(self.seed, name).is_multiple_of(4);
+        // One large segment would fill a small disk.
+        let has_space = self.spare_disk_bytes.is_none() || self.segment_bytes <= 128 << 10;
+        files::Options {
+            segment_bytes: self.segment_bytes.into(),
+            free_bytes_min: 0,
+            preallocate: has_space && !is_rare("preallocation"),
+            open_files_max: if is_rare("open files") { 2 } else { 256 },
+        }
     }
 
     /// Returns the capacity of a node's payload disk; `u64::MAX` if it is unlimited. Capacities

@@ -20,8 +20,18 @@ impl Run {
                 check::ReplicaEvent::Opened { .. } | check::ReplicaEvent::Applied { .. } => {}
             }
         }
-        let cold_reads = self.cluster.nodes.values().map(|node| node.disk().faults().cold_reads());
-        seen.insert("cold read".to_owned(), cold_reads.sum());
+        let mut add = |event: &str, count| {
+            if count > 0 {
+                *seen.entry(event.to_owned()).or_default() += count;
+            }
+        };
+        add("disks encrypted", self.cluster.params.is_encrypted().into());
+        for node in self.cluster.nodes.values() {
+            let faults = node.disk().faults();
+            add("cold read", faults.cold_reads());
+            add("segments compacted", node.compacted_bytes().min(1));
+            faults.file_events().into_iter().for_each(|(event, count)| add(event, count));
+        }
         seen
     }
 }

@@ -58,6 +58,10 @@ pub fn profile_of(mutant: &str) -> &'static str {
 pub fn required_states(profile: &str, is_unmixed: bool) -> Vec<&'static str> {
     let mut states =
         vec!["replica became leader", "replica opened with state", "snapshot installed"];
+    if [Profile::Swarm, Profile::Default, Profile::Disk].iter().any(|it| it.name() == profile) {
+        states.extend(["segments compacted", "segment removed", "payload erased"]);
+        states.extend(["file write torn", "directory change lost", "file sync failed"]);
+    }
     if Profile::ALL.iter().any(|it| it.name() == profile && it.moves_partitions(is_unmixed)) {
         states.push("partition move committed");
     }

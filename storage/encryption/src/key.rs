@@ -50,10 +50,24 @@ impl Purpose {
     }
 }
 
+#[cfg(feature = "testing")]
+static REPLACEMENT: std::sync::OnceLock<fn(&mut [u8]) -> bool> = std::sync::OnceLock::new();
+
+/// Takes all keys, salts and nonces of this process from `fill`, whenever it returns true. They are
+/// then no longer secret.
+#[cfg(feature = "testing")]
+pub fn replace_random(fill: fn(&mut [u8]) -> bool) {
+    let _ = REPLACEMENT.set(fill);
+}
+
 /// Returns bytes from the operating system's generator. It keeps no state in the process, which a
 /// snapshot of a virtual machine could repeat.
 pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
+    #[cfg(feature = "testing")]
+    if REPLACEMENT.get().is_some_and(|fill| fill(&mut bytes)) {
+        return bytes;
+    }
     SystemRandom::new().fill(&mut bytes).expect("the operating system provides random bytes");
     bytes
 }

@@ -16,6 +16,8 @@ mod key_file;
 mod payload;
 mod stream;
 
+#[cfg(feature = "testing")]
+pub use self::key::replace_random;
 pub use self::key::{Key, KeyId, Purpose};
 pub use self::key_file::{KeyFile, KeyFileError};
 pub use self::payload::PayloadCipher;

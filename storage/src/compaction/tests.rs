@@ -8,16 +8,16 @@ use super::*;
 use crate::engine::View;
 use crate::files::{self, Files};
 use crate::id::{Offset, PartitionId};
-use crate::memory::{CrashRetention, Device, Disk, Faults, MemoryEngine, MemoryPayloads};
+use crate::memory::{CrashRetention, Device, Disk, Faults, MemoryEngine};
 
 const SHARD: ShardId = ShardId(1);
 /// Payload length in bytes. Ten payloads fit in a segment.
-const LENGTH: usize = 80;
+const LENGTH: usize = 400;
 
 struct Fixture {
     disk: Disk,
     engine: Arc<MemoryEngine>,
-    payloads: Arc<MemoryPayloads>,
+    payloads: Arc<Files>,
     accounting: Arc<Accounting>,
     compactor: Compactor,
 }
@@ -25,8 +25,8 @@ struct Fixture {
 impl Fixture {
     fn open(disk: &Disk, options: Options) -> Self {
         let engine = MemoryEngine::open(disk);
-        let limits = crate::memory::Options { segment_bytes: 1_020 };
-        let payloads = MemoryPayloads::open(disk, limits);
+        let limits = files::Options { segment_bytes: 4_232, ..files::Options::default() };
+        let payloads = disk.open_files(limits).unwrap();
         let accounting = Arc::new(Accounting::open(&*engine).unwrap());
         let compactor =
             Compactor::new(engine.clone(), payloads.clone(), accounting.clone(), options);

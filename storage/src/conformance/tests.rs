@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{OpenEngine, OpenPayloads};
 use crate::files::{self, Files};
-use crate::memory::{self, CrashRetention, Disk, MemoryEngine, MemoryPayloads};
+use crate::memory::{CrashRetention, Disk, MemoryEngine};
 
 #[test]
 fn the_engine_in_memory_conforms() {
@@ -18,13 +18,13 @@ fn the_engine_in_memory_conforms() {
 }
 
 #[test]
-fn payloads_in_memory_conform() {
+fn payloads_on_the_simulated_disk_conform() {
     super::payloads(&|| -> OpenPayloads {
         let disk = Disk::new();
-        let options = memory::Options { segment_bytes: 8 << 10 };
+        let options = files::Options { segment_bytes: 8 << 10, ..files::Options::default() };
         Box::new(move || {
             disk.faults().crash(CrashRetention::SYNCED);
-            MemoryPayloads::open(&disk, options.clone())
+            disk.open_files(options.clone()).expect("open failed")
         })
     });
 }

@@ -3,15 +3,12 @@
 //! Only leaders serve reads, so the payloads of followers would displace those that consumers
 //! need. Writing is also cheaper if the kernel can reuse the pages that it has just freed.
 
-use std::fs::File;
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::Mutex;
 
-use rustix::fs::Advice;
-
 use super::directory::Directory;
 use super::format;
+use super::system::Mode;
 use crate::id::SegmentId;
 use crate::payload::PayloadLocation;
 
@@ -65,11 +62,8 @@ fn merge(mut locations: Vec<PayloadLocation>, is_encrypted: bool) -> Vec<FileRan
 /// Errors are ignored, because they only leave the pages cached.
 pub fn evict(directory: &Directory, ranges: &[FileRange]) {
     for of_segment in ranges.chunk_by(|a, b| a.0 == b.0) {
-        let Ok(file) = File::open(directory.path(of_segment[0].0)) else { continue };
-        for (_, range) in of_segment {
-            let length = NonZeroU64::new(range.end - range.start);
-            let _ = rustix::fs::fadvise(&file, range.start, length, Advice::DontNeed);
-        }
+        let Ok(file) = directory.system.open(of_segment[0].0, Mode::Read) else { continue };
+        of_segment.iter().for_each(|(_, range)| file.evict(range));
     }
 }
 

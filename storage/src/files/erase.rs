@@ -3,13 +3,13 @@
 //! Frame headers stay, so that recovery still finds the end of the file. A block that is shared
 //! with a live payload is rewritten with the same live bytes, as it is by an append.
 
-use std::fs::File;
 use std::io::IoSlice;
 use std::ops::Range;
-use std::os::unix::fs::MetadataExt as _;
+use std::sync::Arc;
 
 use super::format::{self, FILE_HEADER_BYTES, FRAME_HEADER_BYTES};
-use super::{Files, directory, positional_io};
+use super::system::{File, Mode};
+use super::{Files, directory};
 use crate::error::Error;
 use crate::id::SegmentId;
 use crate::payload::PayloadLocation;
@@ -38,7 +38,7 @@ fn gaps(live: &[PayloadLocation], end: u64, is_encrypted: bool) -> Vec<Range<u64
 struct Target<'a> {
     files: &'a Files,
     segment: SegmentId,
-    file: File,
+    file: Arc<dyn File>,
     written: u64,
     unsynced: u64,
 }
@@ -69,9 +69,9 @@ impl<'a> Target<'a> {
     fn open(files: &'a Files, segment: SegmentId) -> Result<Self, Error> {
         let path = files.directory.path(segment);
         let failed = |e| Error::io(format!("erasing in {}", path.display()), e);
-        let file = File::options().read(true).write(true).open(&path).map_err(failed)?;
+        let file = files.directory.system.open(segment, Mode::ReadWrite).map_err(failed)?;
         // A copy made with `cp -l` may still refer to the payloads.
-        if file.metadata().map_err(failed)?.nlink() > 1 {
+        if file.status().map_err(failed)?.links > 1 {
             return Err(failed(std::io::Error::other("the file has another hard link; remove it")));
         }
         let target = Self { files, segment, file, written: 0, unsynced: 0 };
@@ -89,8 +89,7 @@ impl<'a> Target<'a> {
     }
 
     fn read(&self, length: usize, offset: u64) -> Result<Vec<u8>, Error> {
-        positional_io::read(&self.file, length, offset)
-            .map_err(|errno| Error::unreadable(self.name(), errno.into()))
+        self.file.read(length, offset).map_err(|errno| Error::unreadable(self.name(), errno.into()))
     }
 
     fn erase_frames(&mut self, mut gap: Range<u64>) -> Result<(), Error> {
@@ -130,7 +129,7 @@ impl<'a> Target<'a> {
             // failing the sync.
             self.files.directory.check_space(SYNC_BYTES)?;
         }
-        positional_io::write(&self.file, &mut [IoSlice::new(bytes)], offset).map_err(|errno| {
+        self.file.write(&mut [IoSlice::new(bytes)], offset).map_err(|errno| {
             if directory::is_full(errno) {
                 return self.files.directory.full_error();
             }
@@ -143,7 +142,7 @@ impl<'a> Target<'a> {
 
     fn sync(&mut self) -> Result<(), Error> {
         self.unsynced = 0;
-        rustix::fs::fdatasync(&self.file).map_err(|errno| {
+        self.file.sync().map_err(|errno| {
             self.files.poison_with(Error::io(format!("syncing {}", self.name()), errno.into()))
         })
     }

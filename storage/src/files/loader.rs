@@ -1,6 +1,5 @@
 //! Reads payloads from the page cache, or else from the disk on a bounded number of threads.
 
-use std::fs::File;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,8 +9,9 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::directory::Directory;
+use super::system::{File, Mode};
 use super::table::SegmentTable;
-use super::{format, positional_io, reader};
+use super::{format, reader};
 use crate::cold::ColdReads;
 use crate::error::Error;
 use crate::payload::PayloadLocation;
@@ -64,17 +64,17 @@ impl Loader {
     pub fn read_cached(&self, at: PayloadLocation) -> Option<Bytes> {
         let Range { start, end } = self.frame(at);
         let file = self.table.open_file(at.segment, end)?;
-        let frame = positional_io::read_cached(&file, (end - start) as usize, start)?;
+        let frame = file.read_cached((end - start) as usize, start)?;
         reader::payload_of(frame, at, self.directory.key()).ok()
     }
 
     pub fn read_blocking(&self, at: PayloadLocation) -> Result<Bytes, Error> {
         let file = self.file(at, self.frame(at).end)?;
-        reader::read_payload(&file, at, self.directory.key(), || self.describe(at))
+        reader::read_payload(&*file, at, self.directory.key(), || self.describe(at))
     }
 
-    fn file(&self, at: PayloadLocation, end: u64) -> Result<Arc<File>, Error> {
-        let open = || File::open(self.directory.path(at.segment));
+    fn file(&self, at: PayloadLocation, end: u64) -> Result<Arc<dyn File>, Error> {
+        let open = || self.directory.system.open(at.segment, Mode::Read);
         self.table.file(&at, end, open, || self.describe(at))
     }
 
@@ -138,6 +138,7 @@ impl Loader {
         let mut task = tokio::task::JoinSet::new();
         task.spawn(async move {
             let permit = threads.acquire_owned().await;
+            let delay = self.directory.system.simulated().map(|it| it.start_reads(extents.len()));
             let read = move || {
                 let (_permit, mut loaded) = (permit, Vec::new());
                 for extent in &extents {
@@ -146,7 +147,11 @@ impl Loader {
                 }
                 loaded
             };
-            tokio::task::spawn_blocking(read).await
+            let Some(delay) = delay else { return tokio::task::spawn_blocking(read).await };
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
+            Ok(read())
         });
         match task.join_next().await.expect("the set has a task").and_then(|read| read) {
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
@@ -158,7 +163,7 @@ impl Loader {
         let Range { start, end } = extent.bytes;
         let read_all = || {
             let file = self.file(extent.payloads[0].0, end).ok()?;
-            positional_io::read(&file, (end - start) as usize, start).ok()
+            file.read((end - start) as usize, start).ok()
         };
         let all = (extent.payloads.len() > 1).then(read_all).flatten().unwrap_or_default();
         for &(at, position) in &extent.payloads {

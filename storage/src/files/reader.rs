@@ -9,7 +9,7 @@ use rustix::fs::FlockOperation;
 
 use super::directory::segment_path;
 use super::format::{self, FRAME_HEADER_BYTES};
-use super::positional_io;
+use super::system;
 use crate::error::Error;
 use crate::journaled::AppendedPayload;
 use crate::payload::PayloadLocation;
@@ -59,14 +59,14 @@ impl SegmentReader {
 
 /// Reads and verifies the frame of a payload. `what` names the payload in errors.
 pub(super) fn read_payload(
-    file: &File,
+    file: &dyn system::File,
     at: PayloadLocation,
     key: Option<&Key>,
     what: impl Fn() -> String,
 ) -> Result<Bytes, Error> {
     let length = format::frame_bytes(at.length as usize, key.is_some()) as usize;
-    let frame = positional_io::read(file, length, u64::from(at.offset))
-        .map_err(|e| Error::unreadable(what(), e.into()))?;
+    let frame =
+        file.read(length, u64::from(at.offset)).map_err(|e| Error::unreadable(what(), e.into()))?;
     payload_of(frame, at, key).map_err(|reason| Error::corrupt(what(), reason))
 }
 

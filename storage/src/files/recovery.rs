@@ -4,20 +4,18 @@
 //! payloads go to a new segment. Only space that was never written is truncated, because data after
 //! a corrupt spot may still be in use.
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt as _;
+use std::io::{self, IoSlice};
 
 use kontiki_encryption::PayloadCipher;
-use rustix::fs::SeekFrom;
 use rustix::io::Errno;
 
 use super::directory::{self, Directory};
 use super::format::{self, FILE_HEADER_BYTES, FRAME_HEADER_BYTES};
-use super::positional_io;
+use super::system::{File, Mode};
 use crate::error::{Error, UNREADABLE_ERRNOS};
 use crate::id::SegmentId;
 use crate::journaled::AppendedPayload;
+use crate::mutant::{self, Mutant};
 
 /// Number of bytes per read when checking for trailing zeros.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -54,9 +52,12 @@ fn restore_segment(
     id: SegmentId,
     payloads: &[AppendedPayload],
 ) -> io::Result<()> {
-    let opened = File::options().write(true).create(true).truncate(false).open(directory.path(id));
+    let opened = directory.system.open(id, Mode::Create);
     let Some(file) = unless_damaged(id, opened)? else { return Ok(()) };
-    unless_damaged(id, file.write_all_at(&format::file_header(id, directory.key()), 0))?;
+    let write = |bytes: &[u8], offset| {
+        unless_damaged(id, file.write(&mut [IoSlice::new(bytes)], offset).map_err(Into::into))
+    };
+    write(&format::file_header(id, directory.key()), 0)?;
     let cipher = directory.key().map(|key| PayloadCipher::new(key, id.0));
     let mut frame = Vec::new();
     for AppendedPayload { location, shard, bytes } in payloads {
@@ -67,9 +68,15 @@ fn restore_segment(
             frame.extend(format::frame_header(location, *shard));
             frame.extend_from_slice(bytes);
         }
-        unless_damaged(id, file.write_all_at(&frame, location.offset.into()))?;
+        if mutant::is(Mutant::TrustTornFrame)
+            && let Ok(stored) = file.read(frame.len(), location.offset.into())
+            && stored.starts_with(&frame[..FRAME_HEADER_BYTES])
+        {
+            frame = stored;
+        }
+        write(&frame, location.offset.into())?;
     }
-    file.sync_data()
+    Ok(file.sync()?)
 }
 
 /// A write of part of a page reads it first. A bad sector there must not prevent every start: its
@@ -104,8 +111,8 @@ pub fn recover(
         // checksums.
         Err(error) if error.is_unreadable() => {
             tracing::error!(%error, "failed to read segment");
-            let metadata = std::fs::metadata(directory.path(id)).map_err(|_| error)?;
-            Ok(Some(RecoveredSegment { id, bytes: metadata.len(), corruption: None }))
+            let bytes = directory.system.length(id).map_err(|_| error)?;
+            Ok(Some(RecoveredSegment { id, bytes, corruption: None }))
         }
         found => found,
     }
@@ -118,19 +125,19 @@ fn inspect(
 ) -> Result<Option<RecoveredSegment>, Error> {
     let path = directory.path(id);
     let error = |e| Error::unreadable(path.display().to_string(), e);
-    let file = File::options().read(true).write(true).open(&path).map_err(error)?;
-    let length = file.metadata().map_err(error)?.len();
-    let written = written_end(&file, length).map_err(|e| error(e.into()))?;
+    let file = directory.system.open(id, Mode::ReadWrite).map_err(error)?;
+    let length = file.status().map_err(error)?.length;
+    let written = file.written_end(length).map_err(|e| error(e.into()))?;
     if written == 0 {
         directory.remove(id)?;
         return Ok(None);
     }
-    let header = positional_io::read(&file, FILE_HEADER_BYTES, 0).map_err(|e| error(e.into()))?;
+    let header = file.read(FILE_HEADER_BYTES, 0).map_err(|e| error(e.into()))?;
     if let Err(why) = format::check_file_header(&header, id, directory.key()) {
         tracing::error!(file = %path.display(), why, "invalid segment header");
         return Ok(Some(RecoveredSegment { id, bytes: length, corruption: Some(why) }));
     }
-    let used = match used_end(&file, id, written, length) {
+    let used = match used_end(&*file, id, written, length) {
         Ok(used) => used.max(restored.min(length)),
         Err(errno) => {
             tracing::error!(file = %path.display(), %errno, "failed to read segment to its end");
@@ -142,32 +149,15 @@ fn inspect(
         return Ok(None);
     }
     if used < length {
-        rustix::fs::ftruncate(&file, used)
+        file.truncate(used)
             .map_err(|e| Error::io(format!("truncating {}", path.display()), e.into()))?;
     }
     Ok(Some(RecoveredSegment { id, bytes: used, corruption: None }))
 }
 
-/// Returns the end of the file's last data extent, according to `SEEK_DATA` and `SEEK_HOLE`.
-fn written_end(file: &File, length: u64) -> Result<u64, Errno> {
-    let mut end = 0;
-    loop {
-        let data = match rustix::fs::seek(file, SeekFrom::Data(end)) {
-            Ok(data) => data,
-            Err(Errno::NXIO) => return Ok(end),
-            Err(Errno::INVAL | Errno::OPNOTSUPP) => return Ok(length),
-            Err(errno) => return Err(errno),
-        };
-        end = rustix::fs::seek(file, SeekFrom::Hole(data))?;
-        if end >= length {
-            return Ok(length);
-        }
-    }
-}
-
 /// Returns the length to keep of a segment file: up to its last valid frame if only zeros follow,
 /// and otherwise `written`.
-fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64, Errno> {
+fn used_end(file: &dyn File, id: SegmentId, written: u64, length: u64) -> Result<u64, Errno> {
     if written == length {
         // The file has no unused space: it was closed normally, or preallocation is off.
         return Ok(length);
@@ -175,7 +165,7 @@ fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64
     let last = frames_end(file, id, length)?;
     let mut at = last;
     while at < written {
-        let chunk = positional_io::read(file, CHUNK_BYTES, at)?;
+        let chunk = file.read(CHUNK_BYTES, at)?;
         if chunk.is_empty() {
             break;
         }
@@ -189,10 +179,10 @@ fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64
 
 /// Walks the frames (stored payloads) of a segment file, and returns the offset at which the valid
 /// ones end.
-fn frames_end(file: &File, segment: SegmentId, length: u64) -> Result<u64, Errno> {
+fn frames_end(file: &dyn File, segment: SegmentId, length: u64) -> Result<u64, Errno> {
     let mut end = FILE_HEADER_BYTES as u64;
     while let Ok(offset) = u32::try_from(end) {
-        let header = positional_io::read(file, FRAME_HEADER_BYTES, end)?;
+        let header = file.read(FRAME_HEADER_BYTES, end)?;
         let Some((at, _)) = format::decode_frame_header(&header, segment, offset) else { break };
         let next = end + FRAME_HEADER_BYTES as u64 + u64::from(at.length);
         if next > length {

@@ -4,14 +4,14 @@
 //! file: about 40 ms for 64 MiB. Retention and deleted topics remove many segments at once. A
 //! removed segment's file is therefore kept open, and a thread truncates it piece by piece.
 
-use std::fs::File;
-use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, SyncSender};
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+use super::system::File;
 
 /// Bytes freed in one step.
 pub const STEP_BYTES: u64 = 2 << 20;
@@ -31,26 +31,27 @@ pub fn has_room(usable_bytes: u64, total_bytes: u64) -> bool {
 }
 
 /// The handle of the thread that truncates removed files. The thread exits after it is dropped.
-#[derive(Debug)]
+/// The default has no thread, and truncates without pauses.
+#[derive(Debug, Default)]
 pub struct Releaser {
-    files: SyncSender<File>,
+    files: Option<SyncSender<Arc<dyn File>>>,
     pending: Arc<AtomicUsize>,
 }
 
 impl Releaser {
     pub fn start() -> std::io::Result<Self> {
-        let (files, receiver) = mpsc::sync_channel::<File>(FILES_MAX);
+        let (files, receiver) = mpsc::sync_channel::<Arc<dyn File>>(FILES_MAX);
         let pending = Arc::new(AtomicUsize::new(0));
         let left = Arc::clone(&pending);
         std::thread::Builder::new().name("segment-release".to_owned()).spawn(move || {
             for file in receiver {
                 // After an error, closing the file frees the rest at once.
-                let _ = truncate_in_steps(&file);
+                let _ = truncate_in_steps(&*file, pause);
                 drop(file);
                 left.fetch_sub(1, Ordering::Relaxed);
             }
         })?;
-        Ok(Self { files, pending })
+        Ok(Self { files: Some(files), pending })
     }
 
     /// Whether further removals should wait.
@@ -59,27 +60,32 @@ impl Releaser {
     }
 
     /// Frees the space of a file that has been unlinked.
-    pub fn release(&self, file: File) {
+    pub fn release(&self, file: Arc<dyn File>) {
+        let Some(files) = &self.files else { return drop(truncate_in_steps(&*file, |_| {})) };
         self.pending.fetch_add(1, Ordering::Relaxed);
-        if self.files.try_send(file).is_err() {
+        if files.try_send(file).is_err() {
             self.pending.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
 
 #[expect(clippy::disallowed_methods, reason = "sleeps on its own thread")]
-fn truncate_in_steps(file: &File) -> std::io::Result<()> {
-    let metadata = file.metadata()?;
+fn pause(step: Duration) {
+    std::thread::sleep(PAUSE_MAX.min(step * PAUSE_FACTOR));
+}
+
+fn truncate_in_steps(file: &dyn File, pause: fn(Duration)) -> std::io::Result<()> {
+    let status = file.status()?;
     // Another link, such as that of a copy made with `cp -l`, must keep the contents.
-    if metadata.nlink() > 0 {
+    if status.links > 0 {
         return Ok(());
     }
-    let mut length = metadata.len();
+    let mut length = status.length;
     while length > 0 {
         length = length.saturating_sub(STEP_BYTES);
         let started = Instant::now();
-        file.set_len(length)?;
-        std::thread::sleep(PAUSE_MAX.min(started.elapsed() * PAUSE_FACTOR));
+        file.truncate(length)?;
+        pause(started.elapsed());
     }
     Ok(())
 }
@@ -99,12 +105,12 @@ mod tests {
     fn a_file_is_truncated_only_after_its_last_link_is_removed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("segment");
-        let file = File::create(&path).unwrap();
+        let file = std::fs::File::create(&path).unwrap();
         file.set_len(STEP_BYTES * 2 + 1).unwrap();
-        truncate_in_steps(&file).unwrap();
+        truncate_in_steps(&file, pause).unwrap();
         assert_eq!(file.metadata().unwrap().len(), STEP_BYTES * 2 + 1);
         std::fs::remove_file(&path).unwrap();
-        truncate_in_steps(&file).unwrap();
+        truncate_in_steps(&file, pause).unwrap();
         assert_eq!(file.metadata().unwrap().len(), 0);
     }
 }

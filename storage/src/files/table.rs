@@ -1,11 +1,11 @@
 //! The table of segments, with an LRU cache of their open files.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::recovery::RecoveredSegment;
+use super::system::File;
 use crate::error::Error;
 use crate::id::SegmentId;
 use crate::payload::{PayloadLocation, SegmentInfo};
@@ -24,7 +24,7 @@ pub struct Segment {
     /// Whether a read has failed.
     unreadable: bool,
     /// The cached file handle, if the file is open for reads.
-    file: Option<Arc<File>>,
+    file: Option<Arc<dyn File>>,
     /// A counter value that shows how recently this segment was read. The least recently read file
     /// is closed first.
     last_used: u64,
@@ -46,7 +46,7 @@ pub struct SegmentTable {
 
 impl Inner {
     /// Caches an open file, and closes the least recently used ones above `max`.
-    fn keep_open(&mut self, id: SegmentId, file: Arc<File>, max: usize) {
+    fn keep_open(&mut self, id: SegmentId, file: Arc<dyn File>, max: usize) {
         let reads = self.reads;
         let Some(segment) = self.segments.get_mut(&id) else { return };
         segment.last_used = reads;
@@ -87,7 +87,7 @@ impl SegmentTable {
     }
 
     /// Adds a new active segment.
-    pub fn insert(&self, id: SegmentId, file: Arc<File>, bytes: u64, file_bytes: u64) {
+    pub fn insert(&self, id: SegmentId, file: Arc<dyn File>, bytes: u64, file_bytes: u64) {
         let segment = Segment {
             sealed: false,
             bytes,
@@ -173,7 +173,7 @@ impl SegmentTable {
     }
 
     /// Returns the file of a segment with at least `end` bytes, if it is already open.
-    pub fn open_file(&self, id: SegmentId, end: u64) -> Option<Arc<File>> {
+    pub fn open_file(&self, id: SegmentId, end: u64) -> Option<Arc<dyn File>> {
         let inner = &mut *self.lock();
         let segment = inner.segments.get_mut(&id).filter(|segment| end <= segment.bytes)?;
         inner.reads += 1;
@@ -186,9 +186,9 @@ impl SegmentTable {
         &self,
         at: &PayloadLocation,
         end: u64,
-        open: impl FnOnce() -> io::Result<File>,
+        open: impl FnOnce() -> io::Result<Arc<dyn File>>,
         what: impl Fn() -> String,
-    ) -> Result<Arc<File>, Error> {
+    ) -> Result<Arc<dyn File>, Error> {
         let missing = Error::NoPayload { segment: at.segment, offset: at.offset };
         {
             let mut inner = self.lock();
@@ -208,7 +208,6 @@ impl SegmentTable {
         }
         match open() {
             Ok(file) => {
-                let file = Arc::new(file);
                 // Does not cache the file if the segment was removed meanwhile: an open handle
                 // would keep its disk space in use.
                 self.lock().keep_open(at.segment, file.clone(), self.open_files_max);

@@ -273,7 +273,7 @@ fn a_failed_write_or_sync_poisons_the_store() {
     let files = open(dir.path());
     let before = append(&files, 1, 100);
     let read_only = File::open(path(dir.path(), before.segment)).unwrap();
-    files.writer().replace_file(read_only);
+    files.writer().replace_file(Arc::new(read_only));
     assert!(matches!(files.append(SHARD, &[payload(2, 9)]), Err(Error::Io { .. })));
     poisoned(&files);
     assert_eq!(files.read(before).unwrap(), payload(1, 100), "reads must still work");
@@ -281,7 +281,8 @@ fn a_failed_write_or_sync_poisons_the_store() {
 
     // Writes to /dev/null succeed, but syncs fail.
     let files = open(dir.path());
-    files.writer().replace_file(OpenOptions::new().write(true).open("/dev/null").unwrap());
+    let null = OpenOptions::new().write(true).open("/dev/null").unwrap();
+    files.writer().replace_file(Arc::new(null));
     append(&files, 3, 10);
     assert!(matches!(sync(&files), Err(Error::Io { op, .. }) if op.contains("syncing")));
     poisoned(&files);
@@ -301,7 +302,7 @@ fn a_full_disk_rejects_only_appends() {
     let files = open(dir.path());
     let before = append(&files, 1, 60_000);
     let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let file = files.writer().replace_file(full);
+    let file = files.writer().replace_file(Arc::new(full));
     let error = files.append(SHARD, &[payload(2, 100)]).unwrap_err();
     assert!(error.is_full(), "{error}");
     files.writer().replace_file(file);

@@ -1,6 +1,5 @@
 //! Appends payloads to the active segment.
 
-use std::fs::File;
 use std::io::IoSlice;
 use std::sync::Arc;
 
@@ -8,10 +7,11 @@ use bytes::Bytes;
 use kontiki_encryption::PayloadCipher;
 use rustix::io::Errno;
 
+use super::Options;
 use super::directory::{self, Directory};
 use super::format::{self, FILE_HEADER_BYTES};
+use super::system::File;
 use super::table::SegmentTable;
-use super::{Options, positional_io};
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::payload::PayloadLocation;
@@ -23,7 +23,7 @@ const SEALED_BYTES_KEPT: usize = 4 << 20;
 #[derive(Debug)]
 struct ActiveSegment {
     id: SegmentId,
-    file: Arc<File>,
+    file: Arc<dyn File>,
     end: u64,
     /// Size limit in bytes. A new segment file is started before this one would exceed it.
     limit: u64,
@@ -38,7 +38,7 @@ struct ActiveSegment {
 #[derive(Debug, Default)]
 pub struct UnsyncedFiles {
     /// Files with unsynced payloads, oldest first.
-    pub files: Vec<(SegmentId, Arc<File>)>,
+    pub files: Vec<(SegmentId, Arc<dyn File>)>,
     /// Whether files were created, so that the directory needs a sync.
     pub directory: bool,
 }
@@ -60,10 +60,10 @@ impl Writer {
 
     /// Redirects appends to another file and returns the previous one.
     #[cfg(test)]
-    pub fn replace_file(&mut self, file: impl Into<Arc<File>>) -> Arc<File> {
+    pub fn replace_file(&mut self, file: Arc<dyn File>) -> Arc<dyn File> {
         let active = self.active.as_mut().expect("a segment is active");
         active.dirty = false;
-        std::mem::replace(&mut active.file, file.into())
+        std::mem::replace(&mut active.file, file)
     }
 
     /// Takes the files that were appended to or created since the previous call.
@@ -105,14 +105,14 @@ impl Writer {
         directory.check_space(space.unwrap_or(frame))?;
         self.last.0 += 1;
         let id = self.last;
-        let file = Arc::new(directory.create(id, space)?);
+        let file = directory.create(id, space)?;
         self.unsynced.directory = true;
         let end = FILE_HEADER_BYTES as u64;
         table.insert(id, file.clone(), end, space.unwrap_or(end));
         let cipher = directory.key().map(|key| PayloadCipher::new(key, id.0));
         let next = ActiveSegment { id, file, end, limit, dirty: false, cipher, sealed: Vec::new() };
         if let Some(before) = self.active.replace(next) {
-            rustix::fs::ftruncate(&before.file, before.end).map_err(|e| {
+            before.file.truncate(before.end).map_err(|e| {
                 Error::io(format!("sealing {}", directory.path(before.id).display()), e.into())
             })?;
             table.mark_sealed(before.id);
@@ -202,12 +202,12 @@ impl ActiveSegment {
             let mut buffers: Vec<IoSlice<'_>> = (headers.iter().zip(frames))
                 .flat_map(|(header, (_, payload))| [IoSlice::new(header), IoSlice::new(payload)])
                 .collect();
-            return positional_io::write(&self.file, &mut buffers, self.end);
+            return self.file.write(&mut buffers, self.end);
         };
         for (at, payload) in frames {
             format::seal_frame(cipher, at, shard, payload, &mut self.sealed);
         }
-        let written = positional_io::write(&self.file, &mut [IoSlice::new(&self.sealed)], self.end);
+        let written = self.file.write(&mut [IoSlice::new(&self.sealed)], self.end);
         self.sealed.clear();
         self.sealed.shrink_to(SEALED_BYTES_KEPT);
         written

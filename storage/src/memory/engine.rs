@@ -237,7 +237,7 @@ impl Engine for MemoryEngine {
             }
             self.disk.wait_while_stalled(Device::Rows).await;
             let mut device = self.disk.rows();
-            if device.status.finish_sync(self.epoch, "rows")? {
+            if device.status.finish_sync(self.epoch)? {
                 device.sync(sequence);
             }
             Ok(Sequence(sequence))

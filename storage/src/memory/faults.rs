@@ -1,12 +1,16 @@
 //! Fault injection for the in-memory disk.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rustix::io::Errno;
 
 use super::Disk;
+use super::files::Survivors;
 use crate::engine::{Family, KeyRange};
 use crate::error::Error;
+use crate::id::SegmentId;
 use crate::payload::PayloadLocation;
 
 /// The part of a simulated disk that a fault affects: the key-value rows or the payload segments.
@@ -30,7 +34,7 @@ pub struct CrashRetention {
 impl CrashRetention {
     /// Only synced data survives, as in a worst-case power cut.
     pub const SYNCED: Self = Self { writes: 0, appends: 0 };
-    /// All writes survive, as when only the process dies.
+    /// All writes survive, as when only the process dies. Those to files stay unsynced.
     pub const ALL: Self = Self { writes: usize::MAX, appends: usize::MAX };
 }
 
@@ -46,10 +50,13 @@ pub enum ReadError {
 
 impl ReadError {
     pub(super) fn error(self, what: String) -> Error {
-        let source = std::io::Error::other("injected read error");
+        Error::unreadable(what, self.errno().into())
+    }
+
+    fn errno(self) -> Errno {
         match self {
-            Self::Unreadable => Error::unreadable(what, source),
-            Self::Io => Error::io(format!("reading {what}"), source),
+            Self::Unreadable => Errno::IO,
+            Self::Io => Errno::NOMEM,
         }
     }
 }
@@ -66,8 +73,8 @@ pub struct ReadLatency {
 }
 
 impl ReadLatency {
-    pub(super) fn is_cold(&self, at: PayloadLocation) -> bool {
-        mix(mix(self.seed ^ at.segment.0) ^ u64::from(at.offset)) % 100 < self.miss_percent.into()
+    pub(super) fn is_cold(&self, segment: SegmentId, offset: u64) -> bool {
+        mix(mix(self.seed ^ segment.0) ^ offset) % 100 < self.miss_percent.into()
     }
 }
 
@@ -95,31 +102,37 @@ impl Faults {
     fn configure(&self, device: Device, change: impl FnOnce(&mut FaultSettings)) {
         match device {
             Device::Rows => change(&mut self.disk.rows().status.fault_settings),
-            Device::Payloads => change(&mut self.disk.payloads().status.fault_settings),
+            Device::Payloads => change(&mut self.disk.files().status.fault_settings),
         }
     }
 
     /// Simulates a machine crash. Synced data survives, plus the unsynced writes that `keep`
-    /// specifies. Existing handles then fail with [`Error::Stopped`].
+    /// specifies. Existing handles then fail.
     pub fn crash(&self, keep: CrashRetention) {
         self.disk.rows().crash(keep.writes);
-        self.disk.payloads().crash(keep.appends);
+        match keep.appends {
+            usize::MAX => drop(self.disk.files().end_process()),
+            count => self.disk.files().lose_power(Survivors::Oldest(count)),
+        }
     }
 
-    /// Like [`crash`](Self::crash), but derives the number of surviving writes deterministically
-    /// from `seed`, and returns it.
-    pub fn crash_seeded(&self, seed: u64) -> CrashRetention {
-        let unsynced = self.unsynced();
-        let pick = |salt: u64, count: usize| {
-            let number = mix(seed ^ salt) % (count as u64 + 1);
-            usize::try_from(number).expect("the value is bounded by a usize")
-        };
-        let keep = CrashRetention {
-            writes: pick(0x57_72, unsynced.writes),
-            appends: pick(0x41_70, unsynced.appends),
-        };
-        self.crash(keep);
-        keep
+    /// Simulates a power loss. The `seed` chooses how many unsynced writes of rows survive, which
+    /// is returned, and which unsynced sectors and directory entries.
+    pub fn crash_seeded(&self, seed: u64) -> usize {
+        let mut rows = self.disk.rows();
+        let writes = (mix(seed) % (rows.unsynced() as u64 + 1)) as usize;
+        rows.crash(writes);
+        self.disk.files().lose_power(Survivors::Seeded(mix(seed)));
+        writes
+    }
+
+    /// Simulates a power loss in which the last write of rows is lost and the last write to a file
+    /// is torn, unless they are synced. All earlier writes survive.
+    pub fn crash_in_write(&self) {
+        let mut rows = self.disk.rows();
+        let writes = rows.unsynced().saturating_sub(1);
+        rows.crash(writes);
+        self.disk.files().lose_power(Survivors::AllButLast);
     }
 
     /// Returns the number of unsynced writes and appends.
@@ -127,14 +140,29 @@ impl Faults {
     pub fn unsynced(&self) -> CrashRetention {
         CrashRetention {
             writes: self.disk.rows().unsynced(),
-            appends: self.disk.payloads().unsynced(),
+            appends: self.disk.files().unsynced_appends().count(),
         }
     }
 
-    /// Makes the next sync fail and poison its store. Unsynced data is lost when the store is
-    /// reopened.
+    /// Makes the next sync fail, and drop the unsynced data: that of all rows, or of one file.
     pub fn fail_next_sync(&self, device: Device) {
         self.configure(device, |settings| settings.fail_sync = true);
+    }
+
+    /// Cancels [`fail_next_sync`](Self::fail_next_sync) if no sync has failed yet.
+    pub fn cancel_sync_failure(&self, device: Device) {
+        self.configure(device, |settings| settings.fail_sync = false);
+    }
+
+    /// Limits the total size of the files, in bytes. Rows take no space.
+    pub fn set_capacity(&self, capacity: Option<u64>) {
+        self.disk.files().capacity = capacity;
+    }
+
+    /// Returns how often rare events have happened to the files, by name.
+    #[must_use]
+    pub fn file_events(&self) -> BTreeMap<&'static str, u64> {
+        self.disk.files().events.clone()
     }
 
     /// Sets whether the disk is full. Payload appends then fail; row writes still succeed, because
@@ -155,20 +183,20 @@ impl Faults {
 
     /// Sets the latency of payload reads.
     pub fn set_read_latency(&self, latency: ReadLatency) {
-        self.disk.payloads().latency = latency;
+        self.disk.files().latency = latency;
     }
 
-    /// Returns the number of payloads whose asynchronous read has been delayed.
+    /// Returns the number of asynchronous reads that have been delayed. Neighbors share a read.
     #[must_use]
     pub fn cold_reads(&self) -> u64 {
-        self.disk.payloads().cold_reads
+        self.disk.files().cold_reads
     }
 
     /// Returns and resets the time that synchronous reads outside
     /// [`blocking::run`](crate::blocking::run) would have waited for the disk.
     #[must_use]
     pub fn take_blocked(&self) -> Duration {
-        std::mem::take(&mut self.disk.payloads().blocked)
+        std::mem::take(&mut self.disk.files().blocked)
     }
 
     /// Sets whether syncs hang. Pending syncs complete when the stall is cleared.
@@ -181,9 +209,9 @@ impl Faults {
         self.disk.rows().corrupt(family, Bytes::copy_from_slice(key), Some(error));
     }
 
-    /// Puts a stored payload on a bad sector. Returns false if there is no such payload.
+    /// Puts a stored payload on a bad sector. Returns false if it is missing or empty.
     pub fn fail_payload_reads(&self, location: PayloadLocation, error: ReadError) -> bool {
-        self.disk.payloads().fail_reads(location, error)
+        self.disk.files().damage(location, Some(error.errno()))
     }
 
     /// Corrupts a row: reads of it fail until it is written again.
@@ -201,17 +229,17 @@ impl Faults {
     /// Returns the locations of all stored payloads in order, for choosing one to corrupt.
     #[must_use]
     pub fn payload_locations(&self) -> Vec<PayloadLocation> {
-        self.disk.payloads().locations()
+        self.disk.files().locations()
     }
 
     /// Flips a bit of a stored payload. Returns false if the payload is missing or empty.
     pub fn corrupt_payload(&self, location: PayloadLocation) -> bool {
-        self.disk.payloads().corrupt(location)
+        self.disk.files().damage(location, None)
     }
 }
 
 /// Spreads a number over all 64 bits (the finalizer of SplitMix64).
-fn mix(seed: u64) -> u64 {
+pub(super) fn mix(seed: u64) -> u64 {
     let mut z = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

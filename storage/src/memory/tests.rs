@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use proptest::prelude::*;
 
-use super::{CrashRetention, Device, Disk, MemoryEngine, MemoryPayloads, Options};
+use super::{CrashRetention, Device, Disk, MemoryEngine};
 use crate::engine::{Engine, Family, KeyRange, Order, ScanLimit, View};
 use crate::id::ShardId;
 use crate::payload::Payloads;
@@ -126,31 +126,21 @@ async fn a_sync_covers_only_writes_before_the_call() {
 fn payloads_can_be_lost_and_corrupted() {
     let disk = Disk::new();
     let faults = disk.faults();
-    let open = || MemoryPayloads::open(&disk, Options { segment_bytes: 200 });
+    let open = || disk.open_payloads();
     let payloads = open();
     let append = |n: u8| payloads.append(ShardId(1), &[vec![n; 100].into()]).unwrap()[0];
     let first = append(1);
     payloads.sync().now_or_never().unwrap().unwrap();
     let (second, third) = (append(2), append(3));
-    assert!(first.segment < second.segment && second.segment < third.segment);
     assert_eq!(payloads.read(third).unwrap(), vec![3; 100]);
     faults.crash(CrashRetention { writes: 0, appends: 1 });
-    assert!(matches!(payloads.read(first), Err(Error::Stopped)));
+    assert!(matches!(payloads.read(first), Err(Error::Io { .. })));
     let payloads = open();
     assert_eq!(payloads.read(first).unwrap(), vec![1; 100]);
     assert_eq!(payloads.read(second).unwrap(), vec![2; 100]);
     assert!(matches!(payloads.read(third), Err(Error::NoPayload { .. })));
     assert!(faults.corrupt_payload(first));
     assert!(matches!(payloads.read(first), Err(Error::Corrupt { .. })));
-}
-
-#[test]
-fn a_payload_that_exceeds_a_segment_gets_its_own() {
-    let payloads = MemoryPayloads::open(&Disk::new(), Options { segment_bytes: 200 });
-    let all = [10, 500, 10].map(|size| vec![1; size].into());
-    let stored = payloads.append(ShardId(1), &all).unwrap();
-    assert!(stored[0].segment < stored[1].segment && stored[1].segment < stored[2].segment);
-    assert_eq!(payloads.read(stored[1]).unwrap(), all[1]);
 }
 
 #[derive(Debug, Clone)]
@@ -262,7 +252,7 @@ proptest! {
             (0..writes).for_each(|n| put(&engine, n));
             let keep = disk.faults().crash_seeded(seed);
             let left = keys(&*MemoryEngine::open(&disk));
-            assert!(left.iter().copied().eq(0..u8::try_from(keep.writes).unwrap()));
+            assert!(left.iter().copied().eq(0..u8::try_from(keep).unwrap()));
             left
         };
         prop_assert_eq!(run(), run());

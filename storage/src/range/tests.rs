@@ -4,8 +4,9 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
+use crate::files::Files;
 use crate::id::{Offset, PartitionId, ShardId};
-use crate::memory::{Disk, MemoryEngine, MemoryPayloads, Options};
+use crate::memory::{Disk, MemoryEngine};
 use crate::payload::Payloads;
 use crate::row::Sizes;
 
@@ -16,7 +17,7 @@ const PAYLOAD_BYTES: usize = 700;
 
 struct Replica {
     engine: Arc<MemoryEngine>,
-    payloads: Arc<MemoryPayloads>,
+    payloads: Arc<Files>,
     accounting: Accounting,
     space: Space,
 }
@@ -28,7 +29,7 @@ impl Replica {
         let replica = Self {
             accounting: Accounting::open(engine.as_ref()).unwrap(),
             engine,
-            payloads: MemoryPayloads::open(&disk, Options::default()),
+            payloads: disk.open_payloads(),
             space: Space { shard: ShardId(1), generation },
         };
         for (offset, (fill, is_inline)) in batches {

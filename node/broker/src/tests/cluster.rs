@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use kontiki_raft::Dialer;
 use kontiki_state::catalog::FeatureRange;
 use kontiki_storage::id::{NodeId, ShardId};
-use kontiki_storage::memory::{Disk, MemoryEngine, MemoryPayloads};
+use kontiki_storage::memory::{Disk, MemoryEngine};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -114,7 +114,7 @@ async fn start_node(
     let start = BrokerConfig {
         spec: spec(node, &members[&node], FeatureRange { newest, ..FeatureRange::THIS_RELEASE }),
         engine: MemoryEngine::open(&disk),
-        payloads: MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default()),
+        payloads: disk.open_payloads(),
         dialer: Arc::new(dialer),
         clock: Arc::new(move || clock.load(Ordering::SeqCst)),
         random: Arc::new(move || u128::from(numbers.fetch_add(1, Ordering::SeqCst)).to_be_bytes()),

@@ -101,7 +101,7 @@ fn a_segment_is_scanned_again_only_after_a_further_deletion() {
     fixture.sync();
     let fixture = fixture.reopen();
     let (first, idle) = (fixture.erase(1).cost_bytes, fixture.erase(2).cost_bytes);
-    assert!(first > 2 * LENGTH as u64 && idle <= 1, "{first}, {idle}");
+    assert!(first > 2 * LENGTH as u64 && idle <= 2, "{first}, {idle}");
     fixture.release(space(), [4]);
     fixture.erase(3);
     assert_eq!(fixture.stored(), all_except(15, &[3, 4, 12]));

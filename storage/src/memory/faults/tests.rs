@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::WriteBatch;
 use crate::engine::{Engine, Family, View};
 use crate::id::ShardId;
-use crate::memory::{Device, Disk, MemoryEngine, MemoryPayloads, Options, ReadError};
+use crate::memory::{Device, Disk, MemoryEngine, ReadError};
 use crate::payload::Payloads;
 
 fn put(engine: &MemoryEngine) {
@@ -46,7 +46,7 @@ fn a_row_on_a_bad_sector_fails_until_it_is_written_again() {
 #[test]
 fn only_the_payload_on_a_bad_sector_fails() {
     let disk = Disk::new();
-    let payloads = MemoryPayloads::open(&disk, Options::default());
+    let payloads = disk.open_payloads();
     let stored = payloads.append(ShardId(1), &[Bytes::from("bad"), Bytes::from("good")]).unwrap();
     assert!(disk.faults().fail_payload_reads(stored[0], ReadError::Unreadable));
     assert!(payloads.read(stored[0]).unwrap_err().is_corrupt());

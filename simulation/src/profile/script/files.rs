@@ -1,0 +1,23 @@
+//! The scripts for mutants of the segment files.
+
+use super::{Script, SeedParams};
+use crate::workload::Workload;
+
+pub(super) const SCRIPTS: &[Script] = &[
+    Script {
+        name: "script-torn-files",
+        mutants: &["trust-torn-frame", "skip-directory-sync"],
+        configure: |it| small_segments(it).with_fault("cluster-power-loss").with_work_ms(14_000),
+    },
+    Script {
+        name: "script-file-sync-error",
+        mutants: &["retry-failed-sync"],
+        configure: |it| small_segments(it).with_fault("file-sync-error").with_work_ms(12_000),
+    },
+];
+
+/// Stores every record in a segment, and starts a new segment several times a second.
+fn small_segments(mut params: SeedParams) -> SeedParams {
+    (params.raft.inline_bytes_max, params.segment_bytes) = (32, 4 << 10);
+    params.with_clients(&[Workload::SteadyWriter, Workload::IdempotentProducer])
+}
