@@ -64,9 +64,6 @@ pub enum Mutant {
     /// disk.
     #[cfg(feature = "mutants")]
     IgnoreReadErrors,
-    /// A read that misses the cache blocks the runtime. Implemented only by the simulated disk.
-    #[cfg(feature = "mutants")]
-    ReadOnRuntime,
 }
 
 #[cfg(feature = "mutants")]
