@@ -7,7 +7,11 @@ pub(super) const SCRIPTS: &[Script] = &[
     Script {
         name: "script-torn-files",
         mutants: &["trust-torn-frame", "skip-directory-sync"],
-        configure: |it| small_segments(it).with_fault("cluster-power-loss").with_work_ms(14_000),
+        configure: |mut it| {
+            // The cluster must recover and fill several segments between the faults.
+            it.fault_interval_ms = 5_000;
+            small_segments(it).with_fault("cluster-power-loss").with_work_ms(13_000)
+        },
     },
     Script {
         name: "script-file-sync-error",
