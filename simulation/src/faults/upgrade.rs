@@ -25,7 +25,7 @@ pub(super) fn plan(params: &SeedParams, from: Ms, first_number: usize) -> Vec<Sc
     if upgrade.is_rolling {
         let detail =
             format!("the nodes restart in turn, from a release with level {}", upgrade.first);
-        steps.push((draw(0..25), "rolling-upgrade", detail, Box::<RollingUpgrade>::default()));
+        steps.push((draw(0..10), "rolling-upgrade", detail, Box::<RollingUpgrade>::default()));
     }
     let mut times: Vec<Ms> = upgrade.raises.iter().map(|_| draw(15..70)).collect();
     times.sort_unstable();
