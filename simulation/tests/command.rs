@@ -2,6 +2,8 @@
 
 use std::process::{Command, Output};
 
+use kontiki_simulation::profile::Profile;
+
 fn simulate(arguments: &[&str]) -> Output {
     let mut program = Command::new(env!("CARGO_BIN_EXE_kontiki-sim"));
     program.args(arguments).output().expect("kontiki-sim starts")
@@ -29,4 +31,14 @@ fn unknown_profile_is_rejected_with_the_valid_names() {
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{error}");
     assert!(error.contains("storm") && error.contains("swarm"), "{error}");
+}
+
+#[test]
+fn every_profile_has_exactly_one_fixed_seed() {
+    let lines = include_str!("../seeds.txt").lines().filter(|line| !line.starts_with('#'));
+    let mut listed = Vec::from_iter(lines.filter_map(|line| line.split(' ').nth(2)));
+    let mut profiles = Profile::ALL.map(Profile::name);
+    listed.sort_unstable();
+    profiles.sort_unstable();
+    assert_eq!(listed, profiles);
 }

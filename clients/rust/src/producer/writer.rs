@@ -469,6 +469,43 @@ mod tests {
     use kontiki_records::{BatchBuilder, Compression};
 
     use super::*;
+    use crate::producer::accumulator::RecordFields;
+    use crate::{Client, Connect, Connecting, Options, Producer, ProducerOptions};
+
+    #[derive(Debug)]
+    struct Unresponsive;
+
+    impl Connect for Unresponsive {
+        fn connect(&self, _: tonic::transport::Endpoint) -> Connecting {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_older_batch_completes_after_a_leader_check_without_a_selected_node() {
+        let options = Options { bootstrap: vec!["node:1".to_owned()], ..Options::default() };
+        let client = Client::with_connect(options, Arc::new(Unresponsive)).unwrap();
+        let options = ProducerOptions { idempotent: false, ..ProducerOptions::default() };
+        let producer = Producer::new(client, options).await.unwrap();
+        let core = Arc::clone(&producer.inner.core);
+        let shared = Arc::new(WriterShared::new(0, &core));
+        let topic = Arc::new(Topic::new("t".into(), 1, 0));
+        let mut writer = PartitionWriter::new(core, topic, Arc::clone(&shared)).await;
+        let mut deliveries = Vec::new();
+        for _ in 0..2 {
+            let record = RecordFields { timestamp_ms: 0, key: None, value: None, headers: &[] };
+            deliveries.push(shared.accumulator().push(Instant::now(), record).unwrap().delivery);
+            shared.accumulator().seal();
+            writer.send_due().await;
+        }
+        let [older, newer] = writer.pipeline.keys_in_flight()[..] else { panic!("two are sent") };
+
+        writer.handle_result(newer, Err(Error::new(v1::ErrorKind::Unavailable, "stopping")));
+        assert_eq!(writer.router.selected_address(), None);
+        writer.check_leader();
+        writer.handle_result(older, Ok(v1::ProduceResult::default()));
+        deliveries.remove(0).await.unwrap();
+    }
 
     #[test]
     fn a_renumbered_batch_is_valid_and_otherwise_unchanged() {

@@ -421,6 +421,15 @@ mod tests {
         assert_eq!((retries.next_at(), retries.queues.len()), (None, 0));
     }
 
+    /// Without a catalog, an attempt returns at once. A retry without a pause would never yield.
+    #[tokio::test(start_paused = true)]
+    async fn an_outbox_is_paused_after_an_attempt_without_progress() {
+        let (mut state, at) = (TransferState::new(retries().backoff), Instant::now());
+        state.finish(TransferJob::Outbox(ONE), Ok((Step::default(), 0)), at);
+        state.finish(TransferJob::Outbox(TWO), Ok((Step { more: true, ..Step::default() }, 0)), at);
+        assert_eq!(state.paused, HashMap::from([(ONE, at + FIRST)]));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_lost_batch_does_not_delay_the_other_sources_of_its_target() {
         let mut state = TransferState::new(retries().backoff);
