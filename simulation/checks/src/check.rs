@@ -249,6 +249,8 @@ pub struct Evidence {
     pub load: Option<LoadRecord>,
     /// The backup and restore. Only simulations with the `restore` profile have one.
     pub restore: Option<RestoreRecord>,
+    /// The time from which the feature level makes releasing the last attempt end a message.
+    pub last_release_counts_from: Ms,
     /// The time from which the feature level makes nodes store a retried publish once.
     pub idempotent_publish_from: Ms,
     /// The time from which the feature level makes consumers survive a leader change.

@@ -88,6 +88,9 @@ impl Run {
     /// Tracks the level, and tells the checks from when its guarantees hold.
     pub(super) fn observe_level(&mut self) -> Result<(), Violation> {
         let (level, now) = (self.cluster.upgrade.level(), self.cluster.now());
+        if level < FeatureLevel::QUEUE_SETTINGS {
+            self.evidence.last_release_counts_from = now;
+        }
         if level < FeatureLevel::IDEMPOTENT_PUBLISH {
             self.evidence.idempotent_publish_from = now;
         }
