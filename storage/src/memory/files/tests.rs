@@ -138,6 +138,22 @@ fn a_small_disk_fills_and_a_removal_frees_it() {
     }
 }
 
+#[test]
+fn an_erasure_whose_sync_has_failed_is_written_again() {
+    // The number of writes decides whether the dropped pages stay cached.
+    for count in 1..10 {
+        let disk = Disk::new();
+        let files = disk.open_payloads();
+        files.append(SHARD, &vec!["secret".into(); count]).unwrap();
+        files.sync().now_or_never().unwrap().unwrap();
+        let segment = files.segments()[0];
+        disk.faults().fail_next_sync(Device::Payloads);
+        files.erase(segment.id, segment.bytes, &[]).unwrap_err();
+        disk.open_payloads().erase(segment.id, segment.bytes, &[]).unwrap();
+        assert_eq!(disk.copy().faults().payload_locations(), [], "{count}");
+    }
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     /// Appends a payload of this size, with or without a journaled copy.
