@@ -2,8 +2,8 @@
 //!
 //! A follower that responds to its leader makes a *vote promise*: it will not vote for another
 //! candidate for a fixed time. While a quorum is bound by such promises, the leader serves reads
-//! locally. openraft keeps promises only in memory and assumes identical settings on all nodes.
-//! This module adds three rules:
+//! locally. openraft renews the promise at a restart, but assumes that all nodes have identical
+//! settings, which never change. This module adds three rules:
 //!
 //! - A replica whose stored vote is for another leader may have responded to that leader just
 //!   before the restart. Until that promise expires, it neither votes for another candidate nor
@@ -26,7 +26,11 @@ use tokio::time::Instant;
 
 use crate::committer::CommitQueue;
 use crate::mutant::{self, Mutant};
+use crate::options::Options;
 use crate::types::{Vote, VoteRequest};
+
+/// Allows for the delay until openraft's task first runs.
+const START_MARGIN: Duration = Duration::from_millis(5);
 
 /// Returns the leader lease: 90% of the time for which followers promise not to vote, to allow for
 /// clock drift.
@@ -51,12 +55,20 @@ impl VotePromise {
         (leader != own).then_some(Self { leader, until })
     }
 
+    /// Covers the time for which openraft, which has just started, refuses votes itself.
+    pub(crate) fn after_start(self, options: &Options) -> Self {
+        let refusal = Duration::from_millis(options.election_timeout_ms_max) + START_MARGIN;
+        Self { until: self.until.max(Instant::now() + refusal), ..self }
+    }
+
     pub(crate) fn is_expired(&self) -> bool {
         Instant::now() >= self.until
     }
 
     pub(crate) async fn wait_expired(&self) {
-        tokio::time::sleep_until(self.until).await;
+        if !self.is_expired() {
+            tokio::time::sleep_until(self.until).await;
+        }
     }
 
     /// Whether this replica must refuse the vote, because before restarting it promised its leader

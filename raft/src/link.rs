@@ -10,7 +10,6 @@ mod client;
 mod copy_source;
 mod foreign;
 mod fragments;
-mod in_flight;
 mod network;
 mod outbox;
 mod pacing;

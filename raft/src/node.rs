@@ -371,6 +371,7 @@ impl RaftNode {
         let machine = StateMachine::open(context, inner.machines.create(shard))
             .map_err(|error| suspension::open_error(shard, error))?;
         let promise = VotePromise::from_vote(log.vote().as_ref(), replica, bound_until);
+        // The `StallGuard` enables elections when the promise expires.
         let config = openraft::Config { enable_elect: promise.is_none(), ..options.raft(shard) };
         let config = config.validate().map_err(|error| invalid(error.to_string()))?;
         let network = inner.network(shard, replica, &log, &progress);
@@ -388,20 +389,17 @@ impl RaftNode {
         let opened = Shard(Arc::new(ShardInner {
             id: shard,
             replica,
-            raft: raft.clone(),
+            raft,
             log,
             engine: inner.staging.engine.clone(),
             progress,
             submitter: submitter.clone(),
             lock,
             links: inner.links.clone(),
-            promise,
+            promise: promise.map(|promise| promise.after_start(options)),
             clock,
         }));
         reversion::restore_halt(&opened, halted).await;
-        if let Some(promise) = promise {
-            supervisor.spawn(elect_after(promise, raft));
-        }
         let replicated = inner.metrics.replicate_seconds.clone();
         supervisor.spawn(submitter.run(opened.clone(), inner.free_bytes(), replicated));
         let observers = (supervisor.clone(), inner.probe.clone(), inner.metrics.clone());
@@ -580,11 +578,6 @@ impl RaftNode {
     pub(crate) fn commits(&self) -> &CommitQueue {
         &self.0.staging.queue
     }
-}
-
-async fn elect_after(promise: VotePromise, raft: Raft) {
-    promise.wait_expired().await;
-    raft.runtime_config().elect(true);
 }
 
 async fn stop(shard: &Shard) {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use kontiki_storage::id::ReplicaId;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::errors::Fatal;
 
 use crate::metrics::Metrics;
 use crate::probe::Probe;
 use crate::shard::Shard;
 use crate::supervisor::Supervisor;
-use crate::types::Types;
 
 /// Tracks who leads the shard, for routing and metrics, until the local replica stops. Reports it
 /// if the replica stops unexpectedly.
@@ -18,9 +18,16 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
     let mut server = shard.0.raft.server_metrics();
     let mut led_term = None;
     let mut last_leader = None;
+    let mut last_seen = None;
     loop {
-        {
+        'update: {
             let metrics = server.borrow_watched();
+            // The metrics also change with every request from the leader.
+            let members = *metrics.membership_config.log_id();
+            let seen = Some((metrics.state, metrics.vote, metrics.current_leader, members));
+            if std::mem::replace(&mut last_seen, seen) == seen {
+                break 'update;
+            }
             let leader = metrics.current_leader.map(ReplicaId);
             let leads = metrics.state.is_leader() && leader == Some(shard.replica());
             let term = metrics.vote.leader_id.term;
@@ -61,10 +68,13 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
     }
     let is_corrupt = shard.0.progress.is_corrupt() || shard.0.log.is_corrupt();
     counts.corrupt.inc_by(u64::from(is_corrupt));
-    let Err(reason) = state else { return };
-    if matches!(reason, openraft::errors::Fatal::<Types>::Stopped) {
-        return;
-    }
+    // openraft reports a clean stop if it notices the end of the state machine before its error.
+    let machine_error = shard.0.progress.machine_error.get().filter(|_| !supervisor.is_stopping());
+    let reason = match (state, machine_error) {
+        (Ok(()) | Err(Fatal::Stopped), None) => return,
+        (Ok(()) | Err(Fatal::Stopped), Some(error)) => error.clone(),
+        (Err(fatal), _) => fatal.to_string(),
+    };
     if is_corrupt {
         if shard.0.log.is_unreadable() {
             shard.0.progress.suspend();
@@ -72,6 +82,6 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
         shard.0.progress.mark_corrupt();
         tracing::error!(shard = %shard.id(), %reason, "replica is corrupt and must be rebuilt");
     } else {
-        supervisor.fail(reason.to_string());
+        supervisor.fail(reason);
     }
 }

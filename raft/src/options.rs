@@ -282,8 +282,8 @@ impl Options {
         self.election_timeout_ms_max = self.election_timeout_ms_max.max(self.round_trips_ms(7));
         self.append_timeout_ms = self.append_timeout_ms.max(self.round_trips_ms(10));
         if !mutant::is(Mutant::ShortHeartbeatTimeout) {
-            // openraft also uses the heartbeat interval as the response timeout. It must exceed a
-            // round trip, or the leader gets no responses and rejects writes.
+            // openraft has one heartbeat in flight per follower, so the interval must exceed a
+            // round trip.
             let floor = self.round_trips_ms(2).max(self.election_timeout_ms_min / 3);
             self.heartbeat_ms = self.heartbeat_ms.max(floor);
         }
@@ -298,10 +298,8 @@ impl Options {
     /// Returns the longest network round-trip time at which heartbeats can still renew the leader
     /// lease.
     pub(crate) fn round_trip_limit_ms(&self) -> u64 {
-        // Longest gap between heartbeats: the interval, plus up to 13/64 of it for openraft's timer
-        // tick.
-        let gap = self.heartbeat_ms.saturating_mul(77) / 64;
-        let limit = self.heartbeat_ms.min(self.election_timeout_ms_max.saturating_sub(gap));
+        let lease_left = self.election_timeout_ms_max.saturating_sub(self.heartbeat_ms);
+        let limit = self.heartbeat_ms.min(lease_left);
         limit.saturating_sub(self.heartbeat_linger_ms())
     }
 
@@ -357,7 +355,7 @@ mod tests {
     #[test]
     fn defaults_are_effective_unchanged() {
         assert_eq!(Options::default().effective(), Options::default());
-        assert_eq!(Options::default().round_trip_limit_ms(), 108);
+        assert_eq!(Options::default().round_trip_limit_ms(), 120);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use openraft::{OptionalSend, RaftSnapshotBuilder};
 
 use crate::codec::{self, AppliedState};
 use crate::digest;
-use crate::log::ShardLog;
+use crate::log::{LogReader, ShardLog};
 use crate::machine::{Machine, Stamp};
 use crate::mutant::{self, Mutant};
 use crate::probe::{AppliedEntry, Probe};
@@ -184,7 +184,7 @@ impl StateMachine {
             items = &items[..replies.len()];
             let view: &dyn View = self.context.engine.as_ref();
             self.applied = read_applied(view, self.space)
-                .inspect_err(|error| record_corruption(&self.context.progress, error))?;
+                .inspect_err(|error| record_failure(&self.context.progress, error))?;
             self.machine.reload(view, self.space).map_err(|error| self.failed(error))?;
         }
     }
@@ -230,6 +230,7 @@ impl StateMachine {
     }
 
     fn failed(&self, error: kontiki_storage::Error) -> io::Error {
+        self.context.progress.machine_error.get_or_init(|| error.to_string());
         self.context.progress.failed(&error);
         crate::error::io(error)
     }
@@ -243,9 +244,10 @@ impl Drop for StateMachine {
     }
 }
 
-/// Marks this replica as failed if `error` is caused by corruption, so that it does not stop the
-/// whole process.
-fn record_corruption(progress: &Progress, error: &io::Error) {
+/// Records the error with which the state machine stops. Corruption marks this replica as failed,
+/// so that it does not stop the whole process.
+fn record_failure(progress: &Progress, error: &io::Error) {
+    progress.machine_error.get_or_init(|| error.to_string());
     let cause = error.get_ref().and_then(|it| it.downcast_ref::<kontiki_storage::Error>());
     if let Some(corruption) = cause.filter(|cause| cause.is_corrupt()) {
         progress.failed(corruption);
@@ -275,23 +277,13 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok((self.applied.log_id, self.applied.membership.clone()))
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
+    async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut items: Vec<ApplyItem> = Vec::new();
-        let mut bytes = 0;
-        while let Some(item) = entries.next().await {
-            let item = item?;
-            bytes += inline_size(&item.0);
-            items.push(item);
-            if items.len() < BATCH_ENTRIES && bytes < BATCH_BYTES {
-                continue;
-            }
-            bytes = 0;
-            self.apply_durable(&mut items).await?;
-        }
-        self.apply_durable(&mut items).await
+        self.apply_stream(entries).await.inspect_err(|error| {
+            self.context.progress.machine_error.get_or_init(|| error.to_string());
+        })
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
@@ -316,11 +308,11 @@ impl RaftStateMachine<Types> for StateMachine {
         let applied = match staged.applied.clone() {
             Some(applied) => applied,
             None => read_applied(self.context.engine.as_ref(), new)
-                .inspect_err(|error| record_corruption(&self.context.progress, error))?,
+                .inspect_err(|error| record_failure(&self.context.progress, error))?,
         };
         assert_eq!(applied.log_id, meta.last_log_id, "a snapshot's state matches its metadata");
         let switched = self.context.staging.switch(old, staged).await;
-        switched.inspect_err(|error| record_corruption(&self.context.progress, error))?;
+        switched.inspect_err(|error| record_failure(&self.context.progress, error))?;
         let view: &dyn View = self.context.engine.as_ref();
         self.machine.reload(view, new).map_err(|error| self.failed(error))?;
         self.machine.written();
@@ -337,12 +329,33 @@ impl RaftStateMachine<Types> for StateMachine {
             return Ok(None);
         }
         take_snapshot(&self.context.staging, self.context.shard)
-            .inspect_err(|error| record_corruption(&self.context.progress, error))
+            .inspect_err(|error| record_failure(&self.context.progress, error))
             .map(Some)
     }
 }
 
 impl StateMachine {
+    async fn apply_stream(
+        &mut self,
+        mut entries: impl Stream<Item = io::Result<ApplyItem>> + Unpin,
+    ) -> io::Result<()> {
+        let reader = LogReader::new(self.context.log.clone());
+        let mut items: Vec<ApplyItem> = Vec::new();
+        let mut bytes = 0;
+        while let Some(item) = entries.next().await {
+            let mut item = item?;
+            reader.restore_commands(&mut item.0)?;
+            bytes += inline_size(&item.0);
+            items.push(item);
+            if items.len() < BATCH_ENTRIES && bytes < BATCH_BYTES {
+                continue;
+            }
+            bytes = 0;
+            self.apply_durable(&mut items).await?;
+        }
+        self.apply_durable(&mut items).await
+    }
+
     /// Applies entries once they are durable on this node. Being committed is not enough: an entry
     /// may refer to payloads that only other nodes have synced so far.
     async fn apply_durable(&mut self, items: &mut Vec<ApplyItem>) -> io::Result<()> {
@@ -364,7 +377,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         take_snapshot(&self.context, self.shard)
-            .inspect_err(|error| record_corruption(&self.progress, error))
+            .inspect_err(|error| record_failure(&self.progress, error))
     }
 }
 

@@ -221,10 +221,8 @@ impl Shard {
         tracing::error!(shard = %self.0.id, reason, "replica is corrupt and must be rebuilt");
         self.0.progress.mark_corrupt();
         self.0.submitter.close();
-        // The caller may be canceled. openraft's shutdown is not cancel safe: later calls panic.
-        let raft = self.0.raft.clone();
         // The replica's tasks may have ended already.
-        let _ = tokio::spawn(async move { raft.shutdown().await }).await;
+        let _ = self.0.raft.shutdown().await;
         self.0.progress.set_leader(None, self.role().term, false);
     }
 

@@ -1,8 +1,7 @@
 //! Protects one replica, and its shard, while the node's disk is slow or hangs.
 //!
-//! - openraft's core task blocks until a vote or truncation is synced, and then notifies itself
-//!   through a bounded channel. It deadlocks if timer ticks have filled that channel. So while the
-//!   core is blocked, ticks are paused and requests are rejected.
+//! - openraft's core task blocks until a vote or truncation is synced. Requests are rejected
+//!   meanwhile, and the replica starts no election until the leader has had time to reach it again.
 //! - If the other voters are responsive and form a quorum, a stalled replica *withdraws*: it steps
 //!   down as leader, starts no election, and rejects requests. This works even while the core is
 //!   blocked.
@@ -49,6 +48,16 @@ impl StallGuard {
         let mut closed = self.shard.0.progress.machine_closed.subscribe();
         let mut delayed = self.syncs.watch_delayed();
         let guard = async {
+            // Only this task switches elections on and off, so it also ends a restart's promise.
+            if let Some(promise) = self.shard.0.promise {
+                tokio::select! {
+                    biased;
+                    () = promise.wait_expired() => self.shard.0.raft.runtime_config().elect(true),
+                    () = delayed.wait_for(|delayed| *delayed).map(drop) => {
+                        self.guard_while_delayed().await;
+                    }
+                }
+            }
             loop {
                 // Cannot fail: `self` keeps the sender alive.
                 let _ = delayed.wait_for(|delayed| *delayed).await;
@@ -64,10 +73,9 @@ impl StallGuard {
 
     async fn guard_while_delayed(&self) {
         let (raft, progress) = (&self.shard.0.raft, &self.shard.0.progress);
-        let is_enabled = !mutant::is(Mutant::TicksFillChannel);
         let mut ping = None;
         let mut replaceable_since = None;
-        let mut ticks_from = Instant::now();
+        let mut elect_from = Instant::now();
         loop {
             let next = Instant::now() + CHECK_INTERVAL;
             // Ping openraft's core task to see whether it is blocked. Keep waiting for an
@@ -79,17 +87,17 @@ impl StallGuard {
             }
             let is_withdrawn = self.update_withdrawal(&mut replaceable_since);
             let rejects = is_blocked || is_withdrawn || self.syncs.pending() > PENDING_MAX;
-            progress.set_rejecting(rejects && is_enabled);
+            progress.set_rejecting(rejects);
             // The leader may stop sending heartbeats while this replica does not respond. Postpone
             // elections, so that the missing heartbeats do not trigger one.
             if rejects || self.is_late_to_acknowledge() {
-                ticks_from = Instant::now() + self.grace;
+                elect_from = Instant::now() + self.grace;
             }
-            let grace_elapsed = Instant::now() >= ticks_from;
-            let sends_heartbeats = self.shard.role().leads && !is_blocked;
-            raft.runtime_config().tick(grace_elapsed || sends_heartbeats || !is_enabled);
+            let may_elect = Instant::now() >= elect_from
+                && self.shard.0.promise.is_none_or(|promise| promise.is_expired());
+            raft.runtime_config().elect(may_elect);
             sleep_until(next).await;
-            if grace_elapsed && !self.syncs.is_stalled() && self.syncs.pending() < CHECK_INTERVAL {
+            if may_elect && !self.syncs.is_stalled() && self.syncs.pending() < CHECK_INTERVAL {
                 return;
             }
         }

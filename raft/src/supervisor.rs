@@ -5,15 +5,10 @@
 //! to the [`Supervisor`] of the parent task.
 //!
 //! A panic while an entry is applied only halts its replica; see [`crate::replica`].
-//!
-//! [`Runtime`] also provides openraft's timeouts; see [`disable_timeout`].
 
 use std::any::Any;
-use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -28,8 +23,6 @@ use crate::shard::Admission;
 
 tokio::task_local! {
     static CURRENT: Supervisor;
-    /// Whether the innermost [`Timeout`] that is being polled is disabled.
-    static IS_TIMEOUT_DISABLED: Cell<bool>;
 }
 
 /// Reports panics in the Raft tasks of one replica, or in the tasks that all replicas share.
@@ -78,10 +71,14 @@ impl Supervisor {
         });
     }
 
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.admission.is_stopping()
+    }
+
     fn report(&self, panic: &(dyn Any + Send)) {
         // Ignore panics during shutdown: Tokio's timers panic when the runtime stops, which is not
         // a failure.
-        if self.admission.is_stopping() {
+        if self.is_stopping() {
             return;
         }
         self.fail(format!("a task panicked: {}", panic_message(panic)));
@@ -94,41 +91,6 @@ pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
-/// Disables the timeout that openraft has put around the calling future, which must have its own.
-/// openraft limits a vote to the election timeout, and has no setting to allow for its sync.
-pub(crate) fn disable_timeout() {
-    // This fails only if there is no timeout.
-    let _ = IS_TIMEOUT_DISABLED.try_with(|is_disabled| is_disabled.set(true));
-}
-
-/// Tokio's timeout, which its future can [disable](disable_timeout).
-pub struct Timeout<T> {
-    inner: Pin<Box<tokio::time::Timeout<T>>>,
-    is_disabled: bool,
-}
-
-impl<T> Timeout<T> {
-    fn new(inner: tokio::time::Timeout<T>) -> Self {
-        Self { inner: Box::pin(inner), is_disabled: false }
-    }
-}
-
-impl<T: Future> Future for Timeout<T> {
-    type Output = Result<T::Output, tokio::time::error::Elapsed>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        IS_TIMEOUT_DISABLED.sync_scope(Cell::new(false), || {
-            // Tokio polls the future first, even after the deadline.
-            let polled = self.inner.as_mut().poll(context);
-            self.is_disabled |= IS_TIMEOUT_DISABLED.with(Cell::get);
-            match polled {
-                Poll::Ready(Err(_)) if self.is_disabled => Poll::Pending,
-                Poll::Ready(_) | Poll::Pending => polled,
-            }
-        })
-    }
-}
-
 /// The Tokio runtime for openraft, with supervised tasks.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
@@ -139,7 +101,7 @@ impl AsyncRuntime for Runtime {
     type Sleep = tokio::time::Sleep;
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = tokio::time::error::Elapsed;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
     type Watch = <TokioRuntime as AsyncRuntime>::Watch;
@@ -169,14 +131,14 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Timeout::new(TokioRuntime::timeout(duration, future))
+        TokioRuntime::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Timeout::new(TokioRuntime::timeout_at(deadline, future))
+        TokioRuntime::timeout_at(deadline, future)
     }
 
     fn is_panic(error: &Self::JoinError) -> bool {

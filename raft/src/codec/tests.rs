@@ -132,3 +132,28 @@ fn corrupt_input_is_rejected_without_panic() {
     let error = decode_row(newer).expect_err("the version is unknown");
     assert!(error.to_string().contains("newer release"), "{error}");
 }
+
+/// The bytes are those of release 0.2.0, whose vote requests mark a transfer with a flag.
+#[test]
+fn a_transfer_overrides_only_the_lease_of_the_leader_that_started_it() {
+    let ordinary = VoteRequest::new(Vote::new(8, 2), Some(log_id(7, 70)));
+    let leader = Vote::new_committed(7, 1);
+    let transfer = VoteRequest { leadership_transfer_from: Some(leader), ..ordinary.clone() };
+    let (flagged, plain) = (encode_vote_request(&transfer), encode_vote_request(&ordinary));
+    assert_eq!([hex(&flagged), hex(&plain)], ["0108020001074601", "0108020001074600"]);
+    assert_eq!(decode_vote_request(flagged.clone(), Some(leader)), Ok(transfer));
+    assert_eq!(decode_vote_request(plain, Some(leader)), Ok(ordinary.clone()));
+    let others = [Vote::new(7, 1), Vote::new_committed(6, 1), Vote::new_committed(8, 3)];
+    for own in others.map(Some).into_iter().chain([None]) {
+        assert_eq!(decode_vote_request(flagged.clone(), own), Ok(ordinary.clone()), "{own:?}");
+    }
+    let request = TransferRequest::new(leader, 2, Some(log_id(7, 70)));
+    assert_eq!(hex(&encode_transfer(&request)), "0107010102010746");
+}
+
+#[test]
+fn a_conflict_is_sent_without_its_hint() {
+    let hint = Some(openraft::raft::ConflictHint::new(vec![log_id(1, 1)]));
+    let conflict = Err(AppendError::Conflict { log_id: log_id(5, 6), hint });
+    assert_eq!(hex(&encode_append_result(&conflict)), "0101010506");
+}

@@ -177,3 +177,28 @@ async fn the_scrub_repairs_a_batch_that_nobody_reads_and_remembers_its_last_pass
     assert_eq!(restarted.scrubbed_bytes.get(), 0);
     cluster.assert_readable(2, 0..10);
 }
+
+/// A purge waits for the reads of a closed replication stream, and blocks appends and votes.
+#[tokio::test]
+async fn a_read_for_a_follower_does_not_wait_for_a_repair_to_end() {
+    let options = Options { log_keep_ms: 600_000, ..Cluster::options() };
+    let cluster = cluster_with_batches(options).await;
+    let (shard, monitor) = (cluster.shard(0), &cluster.nodes[0].0.damage);
+    // Every repair needs this lock.
+    let peers = monitor.peers.lock().await;
+    cluster.corrupt(0, 9);
+    let last = shard.applied().0;
+    shard.0.log.trim_tail(last);
+    let mut reader = crate::log::LogReader::new(shard.0.log.clone());
+    let mut read = async || {
+        let read = openraft::RaftLogReader::limited_get_log_entries(&mut reader, last, last + 1);
+        tokio::time::timeout(Duration::from_secs(60), read).await.unwrap().unwrap()
+    };
+    for _ in 0..2 {
+        assert_eq!(read().await, []);
+    }
+    drop(peers);
+    while read().await.is_empty() {
+        assert_eq!(shard.0.log.take_unsendable(), None);
+    }
+}

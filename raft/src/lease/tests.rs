@@ -3,7 +3,7 @@
 
 use kontiki_storage::engine::Engine as _;
 use kontiki_storage::id::{NodeId, ShardId};
-use kontiki_storage::memory::{CrashRetention, Disk, MemoryEngine};
+use kontiki_storage::memory::{CrashRetention, Device, Disk, MemoryEngine};
 use tonic::transport::{Channel, Endpoint};
 
 use super::*;
@@ -62,7 +62,7 @@ async fn granted_after(disk: &Disk, promise_ms: u64, candidate: ReplicaId, trans
     let started = Instant::now();
     let node = start(disk, promise_ms).await;
     let mut request = VoteRequest::new(vote(9, candidate, false), None);
-    request.leadership_transfer_from = transfer.then(|| Vote::new_committed(1, 1));
+    request.leadership_transfer_from = transfer.then(|| vote(5, LEADER, true));
     let shard = node.shard(SHARD).unwrap();
     // openraft denies a vote request that arrives at the very instant it starts, so wait briefly.
     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -81,12 +81,38 @@ async fn restarted_follower_withholds_its_vote_until_the_promise_expires() {
     let free = [
         ("the former leader is the candidate", followed(), LEADER, false),
         ("leadership transfer", followed(), OTHER, true),
-        ("this replica was the leader", disk(vote(5, OWN, true)), OTHER, false),
         ("the stored vote was never committed", disk(vote(5, LEADER, false)), OTHER, false),
     ];
     for (case, disk, candidate, transfer) in free {
         let after = granted_after(&disk, 1_000, candidate, transfer).await;
         assert!(after < 100, "{case}: {after} ms");
+    }
+    let led = vote(5, OWN, true);
+    assert_eq!(VotePromise::from_vote(Some(&led), OWN, Instant::now()), None);
+}
+
+/// A refusal would cost the candidate an election timeout.
+#[tokio::test(start_paused = true)]
+async fn restarted_follower_delays_pre_votes_instead_of_refusing_them() {
+    for candidate in [LEADER, OTHER] {
+        let node = start(&disk(vote(5, LEADER, true)), 300).await;
+        let request = VoteRequest::new(vote(6, candidate, false), None);
+        assert!(node.shard(SHARD).unwrap().vote(request, true).await.unwrap().vote_granted);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarted_follower_campaigns_only_after_its_promise_even_on_a_slow_disk() {
+    for sync_ms in [0, 1_000] {
+        let disk = disk(vote(5, LEADER, true));
+        let node = start(&disk, 5_000).await;
+        disk.faults().set_sync_delay(Device::Rows, Duration::from_millis(sync_ms));
+        node.probe_disk();
+        let raft = &node.shard(SHARD).unwrap().0.raft.clone();
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        assert!(!raft.runtime_config().is_elect_enabled(), "{sync_ms}");
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert!(raft.runtime_config().is_elect_enabled(), "{sync_ms}");
     }
 }
 

@@ -166,9 +166,6 @@ impl Network {
         request: AppendRequest,
         interval: Duration,
     ) -> Result<AppendResult, RpcError> {
-        if !mutant::is(Mutant::ShortHeartbeatTimeout) {
-            crate::supervisor::disable_timeout();
-        }
         let (progress, term) = (&self.factory.progress, request.vote.leader_id.term);
         let repeat = async {
             let mut ticks = tokio::time::interval_at(Instant::now() + interval, interval);
@@ -181,6 +178,7 @@ impl Network {
             }
         };
         let timeout = interval.max(self.factory.links.load.patience() / 2);
+        let timeout = if mutant::is(Mutant::ShortHeartbeatTimeout) { interval } else { timeout };
         tokio::select! {
             biased;
             result = self.append_once(request.clone(), timeout) => result,
@@ -299,19 +297,9 @@ impl RaftNetworkV2<Types> for Network {
                 return Ok(stream::once(std::future::ready(result)).boxed() as ResponseStream<'s>);
             }
             let factory = &self.factory;
-            let opened = self.link().and_then(|link| {
-                link.open(factory.shard.0, factory.own.0, self.target.0, factory.window)
-                    .map_err(|error| rpc_error(&error))
-            });
-            match opened {
-                Ok(session) => Ok(self.pipeline(session, input)),
-                Err(error) => {
-                    // Poll `input` once before failing, because that is where openraft waits out
-                    // its retry backoff. Otherwise it would retry in a busy loop.
-                    let _ = input.next().await;
-                    Err(error)
-                }
-            }
+            let link = self.link()?;
+            let session = link.open(factory.shard.0, factory.own.0, self.target.0, factory.window);
+            Ok(self.pipeline(session.map_err(|error| rpc_error(&error))?, input))
         })
     }
 
@@ -320,7 +308,6 @@ impl RaftNetworkV2<Types> for Network {
         rpc: VoteRequest,
         _option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        crate::supervisor::disable_timeout();
         let _awaited = self.factory.progress.election.await_vote(self.target, &rpc);
         let frame = self.frame(FrameKind::Vote, codec::encode_vote_request(&rpc), Vec::new());
         let response = self.call(frame, self.factory.timeout * VOTE_TIMEOUT_FACTOR).await?;

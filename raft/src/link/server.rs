@@ -519,12 +519,12 @@ async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame, connection: W
     };
     let (leader, term) = (ReplicaId(frame.from), request.vote.leader_id.term);
     shard.0.progress.election.record_contact(leader, term, connection);
-    let early = shard.acknowledge_early(&request);
-    let result = tokio::select! {
-        biased;
-        result = append(shard.clone(), request, true) => result,
-        Some(result) = early, if !node.is_disk_stalled() => Ok(result),
-    };
+    let result = append(shard.clone(), request, true).await;
+    if node.is_disk_stalled() && matches!(result, Ok(Ok(_))) {
+        // openraft does not wait for earlier entries, but a quorum that cannot store them must not
+        // renew the lease. The wait cannot fail while `shard` holds the log.
+        let _ = shard.0.log.wait_flushed(shard.0.log.bounds().1).await;
+    }
     if matches!(result, Ok(Err(AppendError::Conflict { .. })))
         && !mutant::is(Mutant::TrustOlderDisk)
     {

@@ -8,24 +8,33 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::{self, Stream};
+use futures_util::stream::{self, Stream, TryStreamExt as _};
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::payload::{PayloadLocation, Payloads as _};
 use kontiki_storage::{Error, Family, View, key};
-use openraft::{OptionalSend, RaftLogReader};
+use openraft::{AsyncRuntime as _, OptionalSend, RaftLogReader};
+use tokio::task::JoinHandle;
 
 use super::{Entries, ShardLog};
 use crate::codec;
+use crate::mutant::{self, Mutant};
+use crate::supervisor::Runtime;
 use crate::types::{Entry, EntryPayload, Types, Vote, entry_size};
 
 /// The maximum number of entries per read when applying.
 const APPLY_ENTRIES: usize = 512;
 
-/// The pause after a follower's next entries could not be read, because a payload is damaged.
-const UNSENDABLE_BACKOFF: Duration = Duration::from_millis(250);
+/// The maximum size of one read when applying, and of the commands that one stream yields.
+const APPLY_BYTES: usize = 8 << 20;
 
-#[derive(Clone)]
-pub(crate) struct LogReader(pub(crate) Arc<ShardLog>);
+/// The longest wait for the repair of a payload in one read, and the pause after a failed repair.
+const REPAIR_WAIT: Duration = Duration::from_millis(250);
+
+pub(crate) struct LogReader {
+    log: Arc<ShardLog>,
+    /// The repair of a payload that the last read needed.
+    repair: Option<JoinHandle<()>>,
+}
 
 /// The limits of one read.
 #[derive(Clone, Copy)]
@@ -35,11 +44,27 @@ struct Limit {
 }
 
 impl LogReader {
+    pub(crate) fn new(log: Arc<ShardLog>) -> Self {
+        Self { log, repair: None }
+    }
+
+    /// Reads the commands of an entry again if [`entries_stream`](Self::entries_stream) has omitted
+    /// them.
+    pub(crate) fn restore_commands(&self, entry: &mut Entry) -> io::Result<()> {
+        if matches!(&entry.payload, EntryPayload::Normal(it) if it.commands.is_empty()) {
+            let (id, limit) = (entry.log_id, Limit { entries: 1, bytes: APPLY_BYTES });
+            let stored = self.read(id.index, id.index + 1, limit, false)?.pop();
+            let missing = || io::Error::other(format!("committed entry {id} is not in the log"));
+            *entry = stored.filter(|stored| stored.log_id == id).ok_or_else(missing)?;
+        }
+        Ok(())
+    }
+
     /// Reads log entries from the start of `[from, to)`: as many as `limit` allows, but at least
     /// one. If `payloads` is set, the limit includes their payloads in segment files.
     fn read(&self, from: u64, to: u64, limit: Limit, payloads: bool) -> io::Result<Entries> {
         let (older_to, newer) = {
-            let inner = self.0.lock();
+            let inner = self.log.lock();
             let first = inner.purged.map_or(0, |id| id.index + 1).max(from);
             let tail_first = inner.tail.first().max(first);
             let newer: Entries = if first >= inner.tail.first() {
@@ -61,23 +86,24 @@ impl LogReader {
     }
 
     fn read_rows(&self, from: u64, to: u64, limit: Limit, payloads: bool) -> io::Result<Entries> {
-        let view: &dyn View = self.0.context.engine.as_ref();
+        let view: &dyn View = self.log.context.engine.as_ref();
         let scan = ScanLimit { rows: limit.entries, bytes: limit.bytes };
-        let range = key::raft_entries(self.0.shard, from, to);
+        let range = key::raft_entries(self.log.shard, from, to);
         let rows = view
             .scan(Family::Log, range, Order::Forward, scan)
-            .map_err(|error| self.0.storage_error(error))?;
+            .map_err(|error| self.log.storage_error(error))?;
         let mut entries: Entries = Vec::with_capacity(rows.len());
         let mut bytes = 0;
         for (_, row) in rows {
-            let mut entry = codec::decode_row(row).map_err(|error| self.0.decode_failed(&error))?;
+            let mut entry =
+                codec::decode_row(row).map_err(|error| self.log.decode_failed(&error))?;
             if let Some(before) = entries.last()
                 && before.log_id.index + 1 != entry.log_id.index
             {
-                let shard = self.0.shard;
+                let shard = self.log.shard;
                 let after = before.log_id.index;
                 let text = format!("log of shard {shard} has a gap after index {after}");
-                self.0.corrupt.store(true, Ordering::Release);
+                self.log.corrupt.store(true, Ordering::Release);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             }
             if payloads {
@@ -95,7 +121,7 @@ impl LogReader {
     /// Like [`read`](Self::read), and also loads the payloads that are not in memory.
     async fn read_with_payloads(&self, from: u64, to: u64, limit: Limit) -> io::Result<Entries> {
         let mut entries = self.read(from, to, limit, true)?;
-        let store = &self.0.context.payloads;
+        let store = &self.log.context.payloads;
         let (mut locations, mut missing) = (Vec::new(), Vec::new());
         for (location, bytes) in entries.iter_mut().flat_map(unloaded) {
             // A miss starts a disk read outside the pool's limit, so stop trying after the first.
@@ -115,10 +141,21 @@ impl LogReader {
         for (loaded, bytes) in store.load(locations).await.into_iter().zip(missing) {
             *bytes = Some(loaded.map_err(|error| match error.damaged_payload() {
                 Some(_) => crate::error::io(error),
-                None => self.0.storage_error(error),
+                None => self.log.storage_error(error),
             })?);
         }
         Ok(entries)
+    }
+}
+
+/// Repairs a payload, or else records that the entries from `start` on cannot be sent.
+async fn repair(log: Arc<ShardLog>, location: PayloadLocation, start: u64) {
+    let store = &log.context.payloads;
+    if store.repair(location).await.is_err()
+        || store.load(vec![location]).await.iter().any(Result::is_err)
+    {
+        log.unsendable.fetch_max(start + 1, Ordering::Relaxed);
+        tokio::time::sleep(REPAIR_WAIT).await;
     }
 }
 
@@ -177,6 +214,8 @@ impl RaftLogReader<Types> for LogReader {
         Ok(all)
     }
 
+    /// openraft collects the whole stream before it applies the first entry. To bound the memory,
+    /// entries beyond [`APPLY_BYTES`] have no commands; see [`Self::restore_commands`].
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -185,9 +224,9 @@ impl RaftLogReader<Types> for LogReader {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = bounds(&range);
-        let reader = self.clone();
+        let reader = Self::new(self.log.clone());
         let state = (reader, from, Entries::new().into_iter());
-        Box::pin(stream::try_unfold(state, move |(reader, from, mut read)| async move {
+        let entries = stream::try_unfold(state, move |(reader, from, mut read)| async move {
             if let Some(entry) = read.next() {
                 let next = entry.log_id.index + 1;
                 return Ok(Some((entry, (reader, next, read))));
@@ -195,41 +234,51 @@ impl RaftLogReader<Types> for LogReader {
             if from >= to {
                 return Ok(None);
             }
-            let limit = Limit { entries: APPLY_ENTRIES, bytes: 8 << 20 };
+            let limit = Limit { entries: APPLY_ENTRIES, bytes: APPLY_BYTES };
             let mut read = reader.read(from, to, limit, false)?.into_iter();
             Ok(read.next().map(|entry| {
                 let next = entry.log_id.index + 1;
                 (entry, (reader, next, read))
             }))
+        });
+        let mut bytes = 0;
+        Box::pin(entries.map_ok(move |mut entry| {
+            let is_beyond_limit = bytes >= APPLY_BYTES;
+            bytes += entry_size(&entry);
+            if is_beyond_limit && let EntryPayload::Normal(proposal) = &mut entry.payload {
+                proposal.commands = Vec::new();
+            }
+            entry
         }))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.0.lock().vote)
+        let keeps_promise = !mutant::is(Mutant::VoteAfterRestart);
+        Ok(self.log.vote().map(|vote| Vote { committed: vote.committed && keeps_promise, ..vote }))
     }
 
+    /// Returns no entries while a payload is damaged. openraft then sends a heartbeat instead, and
+    /// asks again until the entry is purged.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        let limit = Limit { entries: 1024, bytes: self.0.context.append_bytes_max };
-        let mut repaired = None;
-        loop {
-            let error = match self.read_with_payloads(start, end, limit).await {
-                Ok(entries) => return Ok(entries),
-                Err(error) => error.downcast::<Error>()?,
-            };
-            let Some(location) = error.damaged_payload() else {
-                return Err(crate::error::io(error));
-            };
-            let is_new = repaired.replace(location) != Some(location);
-            if !is_new || self.0.context.payloads.repair(location).await.is_err() {
-                // openraft sends a heartbeat instead, and asks again until the entry is purged.
-                self.0.unsendable.fetch_max(start + 1, Ordering::Relaxed);
-                tokio::time::sleep(UNSENDABLE_BACKOFF).await;
-                return Ok(Vec::new());
-            }
+        // A repair must not prolong a read. Once its stream is closed, a purge waits for the read,
+        // and so does every later append and vote.
+        if let Some(repair) = &mut self.repair
+            && tokio::time::timeout(REPAIR_WAIT, repair).await.is_err()
+        {
+            return Ok(Vec::new());
         }
+        self.repair = None;
+        let limit = Limit { entries: 1024, bytes: self.log.context.append_bytes_max };
+        let error = match self.read_with_payloads(start, end, limit).await {
+            Ok(entries) => return Ok(entries),
+            Err(error) => error.downcast::<Error>()?,
+        };
+        let Some(location) = error.damaged_payload() else { return Err(crate::error::io(error)) };
+        self.repair = Some(Runtime::spawn(repair(self.log.clone(), location, start)));
+        Ok(Vec::new())
     }
 }

@@ -6,8 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_storage::id::{NodeId, PartitionId};
 use kontiki_storage::memory::Disk;
+use openraft::RaftLogReader as _;
 
 use super::*;
+use crate::types::{Command, Proposal};
 use crate::{
     MachineFactory, Options, Pending, ProposeError, RaftNode, RaftNodeConfig, Shard, tests,
 };
@@ -148,4 +150,28 @@ async fn a_restart_halts_at_the_same_entry_and_a_fixed_machine_continues() {
     shard.watch().wait_for(|role| role.ready).await.unwrap();
     assert_eq!(submit(&shard, 2).await.unwrap().reply, vec![3_u8]);
     assert_eq!((shard.halted_at(), rows(&shard)), (None, vec![1, 2, FAULTY]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_backlog_is_applied_whole_but_not_held_in_memory() {
+    let (disk, large) = (Disk::new(), |number| Bytes::from(vec![number; 3 << 20]));
+    let (node, _) = start(&disk, true, 1).await;
+    let shard = tests::lead(&node, SHARD).await;
+    // The entries stay unapplied, because the replica halts at the first.
+    let pause = tokio::time::sleep(Duration::from_secs(5));
+    shard.0.raft.external_state_machine_request(move |_| Box::pin(pause)).await.unwrap();
+    for number in [FAULTY, 1, 2, 3, 4, 5] {
+        let commands = vec![Command { bytes: large(number), payloads: Vec::new() }];
+        shard.0.raft.client_write_ff(Proposal { time_ms: 0, commands }, None).await.unwrap();
+    }
+    settle().await;
+    let mut reader = LogReader::new(shard.0.log.clone());
+    let held = reader.entries_stream(..).await.map(|entry| inline_size(&entry.unwrap()));
+    assert_eq!(held.collect::<Vec<_>>().await.iter().sum::<usize>() >> 20, 9);
+    node.shutdown().await;
+
+    let (node, _) = start(&disk, false, 1).await;
+    let shard = node.shard(SHARD).unwrap();
+    shard.watch().wait_for(|role| role.ready).await.unwrap();
+    assert_eq!(rows(&shard), [1, 2, 3, 4, 5, FAULTY]);
 }

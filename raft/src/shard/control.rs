@@ -19,8 +19,6 @@ use crate::types::{
     AppendRequest, AppendResult, CommittedLeaderId, Types, Vote, VoteRequest, VoteResponse,
 };
 
-/// Time after which a heartbeat is acknowledged although earlier entries are not synced yet.
-const HEARTBEAT_SYNC_WAIT: Duration = Duration::from_millis(10);
 /// A transfer on a full link is given up if its target lacks entries for this long.
 const TRANSFER_DRAIN_MAX: Duration = Duration::from_secs(10);
 
@@ -41,7 +39,8 @@ impl Shard {
         request: VoteRequest,
         pre: bool,
     ) -> Result<VoteResponse, RaftError<Types>> {
-        if let Some(promise) = self.0.promise.filter(|promise| promise.forbids(&request)) {
+        // After a restart, openraft refuses pre-votes even to the former leader.
+        if let Some(promise) = self.0.promise.filter(|promise| pre || promise.forbids(&request)) {
             // This replica must not vote until the leader's lease expires. Wait for that, because a
             // rejection would cost the candidate a full election timeout.
             promise.wait_expired().await;
@@ -88,29 +87,6 @@ impl Shard {
         self.0.raft.append_entries(request).await
     }
 
-    /// Returns an early response to a heartbeat, or `None` if it must wait for openraft's. Poll the
-    /// future only after the heartbeat has been passed to openraft.
-    ///
-    /// openraft responds once all earlier entries are synced, so a slow disk would cost the leader
-    /// its lease. But the response confirms no new entries, and needs only the stored vote.
-    pub(crate) fn acknowledge_early<'a>(
-        &'a self,
-        heartbeat: &AppendRequest,
-    ) -> impl Future<Output = Option<AppendResult>> + use<'a> {
-        let (vote, prev) = (heartbeat.vote, heartbeat.prev_log_id);
-        let needs_no_sync = heartbeat.entries.is_empty() && self.0.log.vote() == Some(vote);
-        async move {
-            needs_no_sync.then_some(())?;
-            tokio::time::sleep(HEARTBEAT_SYNC_WAIT).await;
-            // openraft handles requests in order, so the heartbeat has renewed the vote promise.
-            let is_accepted = self.0.raft.with_raft_state(move |state| {
-                let last = state.log_ids.last().map(|id| id.index);
-                *state.vote_ref() == vote && last >= prev.map(|id| id.index)
-            });
-            is_accepted.await.ok()?.then_some(Ok(prev))
-        }
-    }
-
     /// Adds a replica as a learner without waiting for it to catch up; it need not exist yet.
     ///
     /// # Errors
@@ -123,8 +99,9 @@ impl Shard {
     }
 
     /// Replaces the set of voters. New voters should be learners that have caught up. Removed
-    /// voters leave the group, or stay as learners if `retain` is set. They also stay as learners
-    /// if an earlier change to a different set is unfinished; the caller must then remove them.
+    /// voters leave the group, or stay as learners if `retain` is set.
+    ///
+    /// Adding or removing one voter takes one entry; other changes use joint consensus.
     ///
     /// # Errors
     /// This replica is not a ready leader, or another membership change is in progress.
@@ -135,7 +112,6 @@ impl Shard {
     ) -> Result<(), ControlError> {
         let voters: BTreeSet<u64> = voters.into_iter().map(|replica| replica.0).collect();
         let preconditions = self.membership_preconditions()?;
-        let retain = retain || self.is_outside_joint_config(&voters);
         let change = ChangeMembers::ReplaceAllVoters(voters);
         let changed = self.0.raft.change_membership_if(change, retain, preconditions).await;
         changed.map(|_| ()).map_err(|error| control_error(&error))
@@ -173,7 +149,7 @@ impl Shard {
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();
         let members = &metrics.membership_config;
-        // A removed replica may still be leading, but openraft would panic at its change.
+        // A removed replica may still be leading, but is about to step down.
         if members.membership().get_node(&metrics.id).is_none() {
             return Err(ControlError::NotLeader { leader: None });
         }
@@ -182,15 +158,6 @@ impl Shard {
             Precondition::CommittedLeaderId { committed_leader_id },
             Precondition::LastMembershipLogId { last_membership_log_id: *members.log_id() },
         ])
-    }
-
-    /// Whether a joint-consensus change is in progress, and `voters` is neither its old nor its new
-    /// set. openraft reaches such a set in two steps, and panics if the first removes the leader.
-    fn is_outside_joint_config(&self, voters: &BTreeSet<u64>) -> bool {
-        let receiver = self.0.raft.metrics();
-        let metrics = receiver.borrow_watched();
-        let sets = metrics.membership_config.membership().get_joint_config();
-        sets.len() > 1 && !sets.contains(voters)
     }
 
     /// Starts a leadership transfer to another voter and returns without waiting for it; watch the

@@ -100,6 +100,8 @@ pub(crate) struct Progress {
     lease_revoked_term: AtomicU64,
     /// Notified when corrupt or unreadable data is found while sending a snapshot.
     pub(crate) unreadable: Notify,
+    /// The error that has stopped the state machine.
+    pub(crate) machine_error: OnceLock<String>,
     /// Set once the state machine has been dropped and can write nothing more.
     pub(crate) machine_closed: watch::Sender<bool>,
 }
@@ -155,6 +157,7 @@ impl Progress {
             suspended: Mutex::new(None),
             lease_revoked_term: AtomicU64::new(0),
             unreadable: Notify::new(),
+            machine_error: OnceLock::new(),
             machine_closed: watch::channel(false).0,
         }
     }

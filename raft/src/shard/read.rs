@@ -179,7 +179,9 @@ impl Shard {
             // A new leader's first entry may never be committed, so no replica must wait for it.
             let is_committed = read.applied().is_some_and(|id| id.leader_id == needed.leader_id);
             if is_local || !is_committed {
-                read.await_ready(raft).await?;
+                // A later leader may have replaced the needed entry by one with a lower index.
+                let applied = read.await_ready(raft).await?.applied().map_or(0, |id| id.index);
+                return Ok(self.applied().max(LogIndex(applied)));
             }
             Ok(self.applied().max(LogIndex(needed.index)))
         };

@@ -6,8 +6,7 @@ use super::*;
 use crate::tests::pipes::{TestNode, cluster};
 use crate::{ProposeError, RaftNode, ReadError};
 
-/// How long the disk hangs in these tests. Timer ticks could fill openraft's internal channel twice
-/// in that time.
+/// How long the disk hangs in these tests.
 const HANG: Duration = Duration::from_secs(300);
 const SOON: Duration = Duration::from_secs(10);
 
@@ -82,7 +81,7 @@ async fn withdrawn_replica_does_not_campaign_after_losing_its_leader() {
     let nodes = cluster(3).await;
     let (other, withdrawn) = (&nodes[1].shard, &nodes[2].shard);
     for shard in [other, withdrawn] {
-        shard.0.raft.runtime_config().tick(false);
+        shard.0.raft.runtime_config().elect(false);
     }
     withdrawn.0.progress.set_withdrawn(true);
     let term = withdrawn.role().term;
@@ -261,4 +260,66 @@ async fn read_index_covers_committed_entries_without_waiting_for_the_leaders_dis
     assert!(leader.applied() < index);
     assert_eq!(leader.read_barrier().await, Ok(index));
     assert_eq!((leader.applied(), pending.await.unwrap().index), (index, index));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_followers_do_not_renew_the_lease() {
+    let nodes = cluster(3).await;
+    nodes[1..].iter().for_each(|node| node.delay_syncs(HANG));
+    let _pending = nodes[0].submit();
+    sleep(SOON).await;
+    assert!(!nodes[0].shard.lease_holds() && !nodes[0].shard.accepts_requests());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_waits_for_its_disk_starts_no_election() {
+    let nodes = cluster(3).await;
+    nodes[1].shard.0.raft.runtime_config().elect(false);
+    nodes[2].delay_syncs(Duration::from_secs(20));
+    nodes[0].write().await;
+    sleep(Duration::from_millis(100)).await;
+    stop_first(&nodes, false).await;
+    let term = || nodes[2].shard.0.raft.with_raft_state(|state| state.vote_ref().leader_id.term);
+    let before = term().await;
+    sleep(SOON).await;
+    assert_eq!(timeout(CHECK_INTERVAL, term()).await, Ok(before), "it stores no vote");
+    nodes[2].delay_syncs(Duration::ZERO);
+    timeout(SOON * 2, nodes[2].write()).await.expect("it campaigns after the sync");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_returns_if_the_target_of_its_transfer_fails() {
+    for accepts in [false, true] {
+        let nodes = cluster(3).await;
+        let term = nodes[0].shard.role().term;
+        nodes[2].shard.0.raft.runtime_config().elect(false);
+        if accepts {
+            nodes[1].delay_syncs(HANG);
+        } else {
+            nodes[1].shard.quarantine("a test").await;
+        }
+        nodes[0].shard.transfer_leader(nodes[1].shard.replica()).await.unwrap();
+        sleep(Duration::from_millis(100)).await;
+        let applied = timeout(Duration::from_secs(1), nodes[0].write()).await;
+        assert_eq!(applied.expect("the leader campaigns").term, term + 1);
+    }
+}
+
+/// The followers' timers start at the same heartbeat, and only their timeouts differ.
+#[tokio::test(start_paused = true)]
+async fn a_silent_leader_is_replaced_in_one_election() {
+    for _ in 0..5 {
+        let nodes = cluster(3).await;
+        nodes.iter().for_each(|node| node.delay_syncs(Duration::from_millis(5)));
+        let term = nodes[0].shard.role().term;
+        nodes[0].set_rates(0, 0);
+        for node in &nodes[1..] {
+            node.set_rates_to(&nodes[0], 0, 0);
+        }
+        let leader = timeout(SOON, ready_leader(&nodes[1..])).await.expect("a new leader");
+        assert_eq!(leader.shard.role().term, term + 1, "the vote was not split");
+        for node in &nodes {
+            node.raft.shutdown().await;
+        }
+    }
 }

@@ -7,8 +7,10 @@ use kontiki_storage::memory::Disk;
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 use tokio::sync::mpsc;
+use tokio::time::sleep;
 
 use super::*;
+use crate::conformance::Stateless;
 use crate::{Machine, MachineFactory, RaftNodeConfig, Shard, Stamp, tests};
 
 /// A state machine that panics in `apply`, and then also in `reload`.
@@ -85,4 +87,30 @@ async fn a_panic_of_a_task_that_the_core_starts_is_fatal() {
     };
     let error = fatal_error(cause).await;
     assert!(error.contains("panicked: in a child"), "{error}");
+}
+
+/// With a full channel to the state machine, openraft sees that channel close before the error.
+#[tokio::test(start_paused = true)]
+async fn a_failed_apply_is_fatal_even_if_openraft_reports_a_clean_stop() {
+    let (sender, mut errors) = mpsc::channel(8);
+    let node = tests::start(RaftNodeConfig {
+        machines: Arc::new(Stateless(|_| Err(Error::Poisoned("in apply".to_owned())))),
+        fatal: Arc::new(move |error| drop(sender.try_send(error))),
+        ..tests::config(NodeId(1), &Disk::new())
+    });
+    let shard = tests::lead(&node, ShardId(7)).await;
+    let occupy = |seconds| {
+        let (raft, time) = (shard.0.raft.clone(), Duration::from_secs(seconds));
+        async move { raft.external_state_machine_request(move |_| Box::pin(sleep(time))).await }
+    };
+    occupy(5).await.unwrap();
+    let _pending = shard.submit(Bytes::from_static(b"command"), Vec::new());
+    sleep(Duration::from_secs(1)).await;
+    (0..2_000).for_each(|_| drop(tokio::spawn(occupy(0))));
+    sleep(Duration::from_secs(1)).await;
+    shard.0.raft.trigger().snapshot().await.unwrap();
+    let error = tokio::time::timeout(Duration::from_secs(60), errors.recv()).await;
+    assert!(error.unwrap().unwrap().to_string().contains("in apply"));
+    let state = shard.0.raft.is_initialized().await;
+    assert_eq!(state, Err(openraft::errors::Fatal::Stopped));
 }

@@ -1,5 +1,6 @@
 //! The replication stream from a leader to one follower.
 
+use std::collections::VecDeque;
 use std::pin::Pin;
 
 use futures_util::stream::{self, Stream, StreamExt};
@@ -11,7 +12,6 @@ use tokio::time::{Instant, Sleep};
 use super::{Network, ResponseStream, RpcError, decode_error, rpc_error};
 use crate::link::catch_up::CatchUp;
 use crate::link::client::{AppendSession, Unreachable};
-use crate::link::in_flight::InFlightAppends;
 use crate::link::outbox::Priority;
 use crate::link::pacing::{Pacing, Sent};
 use crate::link::snapshot;
@@ -30,7 +30,8 @@ impl Network {
             session,
             input: input.fuse(),
             appended: self.factory.log.appended(),
-            in_flight: InFlightAppends::default(),
+            in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
             timer: Box::pin(tokio::time::sleep(self.factory.timeout)),
             sequence: 0,
             pacing: Pacing::new(
@@ -57,6 +58,8 @@ impl Network {
                 }
                 Err(error) => {
                     let (Network { factory, target, .. }, vote) = (state.network, state.vote);
+                    // The input may hold an unfinished read of the log, which blocks a purge.
+                    drop(state);
                     snapshot::on_rejection(factory, *target, vote, error.to_string()).await;
                     crate::syncs::back_off_if_stalled(error.to_string()).await;
                     Some((Err(error), None))
@@ -71,14 +74,16 @@ impl Network {
 /// openraft creates an empty request whenever the commit index changes, which would double the
 /// number of messages. To avoid that, a request is taken from openraft only if there are entries to
 /// send or the stream has been idle for a while. [`Pacing`] can delay it further. No empty request
-/// follows unanswered entries, because [`InFlightAppends`] would withhold their response.
+/// follows unanswered entries, because their response may advance the commit index again.
 struct Pipeline<'s, S> {
     network: &'s Network,
     session: AppendSession,
     input: futures_util::stream::Fuse<S>,
     /// The index of the last entry in the leader's log.
     appended: watch::Receiver<u64>,
-    in_flight: InFlightAppends,
+    /// For each unanswered request, the size of its entries (0 if it has none) and its send time.
+    in_flight: VecDeque<(usize, Instant)>,
+    in_flight_bytes: usize,
     timer: Pin<Box<Sleep>>,
     sequence: u64,
     pacing: Pacing,
@@ -103,20 +108,17 @@ where
         }
         let mut deadline = Instant::now() + factory.timeout;
         loop {
-            if let Some(response) = self.in_flight.pop_response() {
-                return Some(Ok(response));
-            }
-            let has_in_flight = !self.in_flight.requests.is_empty();
+            let has_in_flight = !self.in_flight.is_empty();
             if !has_in_flight && self.input.is_done() {
                 return None;
             }
-            let has_capacity = self.in_flight.requests.len() < factory.window
-                && self.in_flight.bytes < factory.window_bytes;
+            let has_capacity = self.in_flight.len() < factory.window
+                && self.in_flight_bytes < factory.window_bytes;
             let open = has_capacity && !self.input.is_done();
             let now = Instant::now();
             let paused_until = self.pacing.entries_due().filter(|due| now < *due);
             let paused_until = paused_until.max(self.catch_up_due());
-            let commit_due = (self.in_flight.bytes == 0).then(|| self.pacing.commit_due());
+            let commit_due = (self.in_flight_bytes == 0).then(|| self.pacing.commit_due());
             let polls_input = open
                 && paused_until.is_none()
                 && (self.has_entries() || commit_due.is_some_and(|due| due <= now));
@@ -130,15 +132,7 @@ where
             tokio::select! {
                 biased;
                 response = self.session.responses.recv(), if has_in_flight => {
-                    match self.decode_response(response) {
-                        Ok(response) => {
-                            self.on_response(response);
-                            deadline = Instant::now() + factory.timeout;
-                        }
-                        // Unprocessed responses are lost when the stream ends. That is safe,
-                        // because openraft resends their requests.
-                        Err(error) => return Some(Err(error)),
-                    }
+                    return Some(self.decode_response(response).inspect(|it| self.on_response(it)));
                 }
                 request = self.input.next(), if polls_input => {
                     if let Some(request) = request
@@ -163,7 +157,7 @@ where
 
     /// Extends a deadline that has passed, unless the follower has had that time to respond.
     fn extend(&self, deadline: &mut Instant) -> bool {
-        let is_idle = self.in_flight.requests.is_empty();
+        let is_idle = self.in_flight.is_empty();
         let start = if is_idle { Some(Instant::now()) } else { self.session.drained_at() };
         *deadline = start.map_or(*deadline, |start| start + self.network.factory.timeout);
         Instant::now() < *deadline
@@ -175,9 +169,11 @@ where
         self.sequence < 2 || *self.appended.borrow_and_update() > self.sent_index
     }
 
-    fn on_response(&mut self, response: AppendResult) {
+    fn on_response(&mut self, response: &AppendResult) {
+        let Some((bytes, sent_at)) = self.in_flight.pop_front() else { return };
+        self.in_flight_bytes -= bytes;
         let matched = response.as_ref().ok().copied().flatten();
-        if let Some(sent_at) = self.in_flight.on_response(response)
+        if bytes > 0
             && let (Some(vote), Some(matched)) = (self.vote, matched)
         {
             let Network { factory, target, acknowledged, .. } = self.network;
@@ -225,7 +221,8 @@ where
         self.vote = Some(request.vote);
         frame.session = self.session.id;
         frame.sequence = self.sequence;
-        self.in_flight.on_sent(sent.bytes);
+        self.in_flight.push_back((sent.bytes, Instant::now()));
+        self.in_flight_bytes += sent.bytes;
         self.network.factory.append_requests.inc();
         self.session.send(frame, if is_behind { Priority::CatchUp } else { Priority::Client })
     }

@@ -44,24 +44,11 @@ fn assert_ok_or_not_leader(changed: Result<(), ControlError>) {
     assert!(matches!(changed, Ok(()) | Err(ControlError::NotLeader { .. })), "{changed:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn outgoing_leader_accepts_a_new_change_during_joint_consensus() {
-    let (mut peers, mut listeners) = (BTreeMap::new(), Vec::new());
-    for replica in [ONE, TWO, THREE] {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        peers.insert(replica.node(), listener.local_addr().unwrap().to_string());
-        listeners.push((replica, listener));
-    }
-    let mut nodes = Vec::new();
-    for (replica, listener) in listeners {
-        nodes.push(start_node(replica, listener, &peers).await);
-    }
-    let (node, shard) = &nodes[0];
-    node.initialize(SHARD, &[ONE]).await.unwrap();
-    shard.watch().wait_for(|role| role.ready).await.unwrap();
-    for learner in [TWO, THREE] {
-        retry_change(async || shard.add_learner(learner).await).await.unwrap();
-    }
+    let nodes = pipes::cluster(3).await;
+    let (shard, successor) = (&nodes[0].shard, &nodes[2].shard);
+    shard.change_voters([ONE].into(), true).await.unwrap();
     // Start a change and abandon it before the second step of joint consensus.
     assert!(shard.change_voters([TWO].into(), false).now_or_never().is_none());
     // This change removes the leader from the voters, so it may lose leadership before or after it
@@ -69,11 +56,9 @@ async fn outgoing_leader_accepts_a_new_change_during_joint_consensus() {
     assert_ok_or_not_leader(
         retry_change(async || shard.change_voters([THREE].into(), false).await).await,
     );
-    nodes[2].1.watch().wait_for(|role| role.ready).await.unwrap();
-    assert_eq!(nodes[2].1.status().voters, [THREE]);
-    // The old leader can now remove itself from the group. After that, it rejects membership
-    // changes.
-    assert_ok_or_not_leader(retry_change(async || shard.remove_learner(ONE).await).await);
+    let mut role = successor.watch();
+    timeout(Duration::from_secs(30), role.wait_for(|role| role.ready)).await.unwrap().unwrap();
+    assert_eq!((successor.status().voters, successor.status().learners), (vec![THREE], vec![]));
     let rejected = retry_change(async || shard.add_learner(ONE).await).await;
     assert!(matches!(rejected, Err(ControlError::NotLeader { .. })), "{rejected:?}");
 }
@@ -90,6 +75,7 @@ async fn a_leader_changes_no_membership_before_it_has_committed_in_its_term() {
     // A move from ABC to BCD stops in the joint configuration.
     assert!(a.shard.change_voters(voters(&nodes[1..]), true).now_or_never().is_none());
     sleep(Duration::from_secs(1)).await;
+    assert_eq!(b.shard.status().voters.len(), 4);
 
     // A cancels the move, but cannot replicate that. B gets C's vote, but cannot send it entries.
     nodes.iter().for_each(|node| node.set_rates(0, 0));
@@ -107,6 +93,50 @@ async fn a_leader_changes_no_membership_before_it_has_committed_in_its_term() {
     let later = timeout(WAIT, a.write()).await.expect("A and C are a quorum of ABC");
     assert!(acknowledged.is_none_or(|it| it.index < later.index), "B's write was lost");
     assert!(matches!(added, Err(ControlError::Rejected(_))), "{added:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_change_of_several_voters_uses_joint_consensus() {
+    let nodes = pipes::cluster(4).await;
+    let leader = &nodes[0];
+    for (voters, entries) in [(&[0, 1, 2][..], 1), (&[0, 1, 3], 2), (&[0, 1, 2, 3], 1)] {
+        let before = leader.shard.applied().0;
+        let voters = voters.iter().map(|index| nodes[*index].shard.replica()).collect();
+        leader.shard.change_voters(voters, true).await.unwrap();
+        assert_eq!(leader.shard.applied().0 - before, entries);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_of_a_deposed_leader_returns_an_index_that_exists() {
+    const WAIT: Duration = Duration::from_secs(30);
+    let nodes = pipes::cluster(3).await;
+    let [a, b, c] = &nodes[..] else { unreachable!() };
+    for follower in [b, c] {
+        follower.shard.0.raft.runtime_config().elect(false);
+    }
+    // A's entries reach nobody, so its transfer fails, and it leads again without being ready.
+    let term = a.shard.role().term;
+    a.set_rates(UNLIMITED, 0);
+    for _ in 0..3 {
+        drop(a.submit());
+        sleep(Duration::from_millis(20)).await;
+    }
+    a.shard.transfer_leader(b.shard.replica()).await.unwrap();
+    let mut role = a.shard.watch();
+    timeout(WAIT, role.wait_for(|role| role.leads && role.term > term)).await.unwrap().unwrap();
+    let shard = a.shard.clone();
+    let read = tokio::spawn(async move { shard.read_index().await });
+    sleep(Duration::from_millis(200)).await;
+    let awaited = a.shard.status().last;
+
+    // B replaces those entries by fewer.
+    a.set_rates(0, 0);
+    sleep(Duration::from_millis(500)).await;
+    b.shard.0.raft.trigger().elect(false).await.unwrap();
+    let index = timeout(WAIT, read).await.unwrap().unwrap().unwrap();
+    assert!(index < awaited);
+    assert_eq!(index, b.shard.applied());
 }
 
 #[tokio::test]
