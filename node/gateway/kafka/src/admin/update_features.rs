@@ -56,8 +56,8 @@ fn check(session: &Session, update: &FeatureUpdateKey) -> Result<(), AdminError>
         return Ok(());
     }
     let reason = format!(
-        "cannot set feature {name} to level {level}: its level is fixed at {current}; to enable the \
-         features of a new release, {}",
+        "cannot set feature {name} to level {level}: its level is fixed at {current}; to enable \
+         the features of a new release, {}",
         FeatureLevel::RAISE_ADVICE
     );
     Err(AdminError::new(ResponseError::InvalidUpdateVersion, reason))
