@@ -138,7 +138,7 @@ fn corrupt_input_is_rejected_without_panic() {
 fn a_transfer_overrides_only_the_lease_of_the_leader_that_started_it() {
     let ordinary = VoteRequest::new(Vote::new(8, 2), Some(log_id(7, 70)));
     let leader = Vote::new_committed(7, 1);
-    let transfer = VoteRequest { leadership_transfer_from: Some(leader), ..ordinary.clone() };
+    let transfer = VoteRequest { leadership_transfer_from: Some(leader), ..ordinary };
     let (flagged, plain) = (encode_vote_request(&transfer), encode_vote_request(&ordinary));
     assert_eq!([hex(&flagged), hex(&plain)], ["0108020001074601", "0108020001074600"]);
     assert_eq!(decode_vote_request(flagged.clone(), Some(leader)), Ok(transfer));
