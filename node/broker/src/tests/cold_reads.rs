@@ -22,7 +22,7 @@ impl TestNode {
         self.disk.faults().set_read_latency(latency);
     }
 
-    /// Returns how often requests have waited for the disk, which reads 16 payloads at a time.
+    /// Returns how often requests have waited for the disk, which reads neighbors together.
     fn disk_waits(&self) -> u64 {
         assert_eq!(self.disk.faults().take_blocked(), Duration::ZERO);
         self.broker.raft().payloads().stats().cold_reads.count
@@ -57,6 +57,8 @@ async fn fetches_from_a_slow_disk_end_early_and_starve_no_partition() {
     // Partitions 0 and 2 share a shard. The other shard responds at once.
     for partition in [0, 2] {
         for _ in 0..BATCHES {
+            // Neighbors in a segment would share one read.
+            node.produce("t", 3, vec![record(&[3; 4 * LARGE])]).await.unwrap();
             let record = record(&[partition; LARGE]);
             node.produce("t", partition.into(), vec![record.clone(), record]).await.unwrap();
         }
