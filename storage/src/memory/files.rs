@@ -126,7 +126,7 @@ impl FilesDevice {
         DiskSpace { free: free.min(self.status.free_bytes()), total }
     }
 
-    /// Checks the space for a write up to `end`. As with copy-on-write, a disk that is set full also
+    /// Checks the space for a write to `end`. As with copy-on-write, a disk that is set full also
     /// refuses writes to allocated space.
     fn check_space(&self, id: SegmentId, end: usize) -> Result<(), Errno> {
         let growth = end.saturating_sub(self.file(id).map_or(0, |file| file.length)) as u64;
