@@ -15,6 +15,8 @@
 //!   twice as long afterwards, because the other disks may be as slow as its own.
 //! - Of two replicas that ask at the same time, the one with the higher id yields, once per term.
 //!   Their timers keep their phases, so they would split the vote again after every sync.
+//! - A leader asks for none while the target of its transfer may still win. openraft would take the
+//!   leadership back after one election timeout.
 //!
 //! On fast disks, these pauses last a few milliseconds. They only delay votes, so leases stay safe.
 
@@ -49,6 +51,8 @@ struct State {
     paused_until: Option<Instant>,
     /// The latest term for which a replica with a lower id got a pre-vote, and when it first did.
     rival: Option<(u64, Instant)>,
+    /// The term for which the target of this replica's transfer campaigns, and its deadline.
+    successor: Option<(u64, Instant)>,
     contact: Option<Contact>,
 }
 
@@ -85,6 +89,11 @@ impl Election {
         let Contact { leader, term, at, connection } = state.contact.as_ref()?;
         let is_deposed = candidate.term > term + 1 || candidate.voted_for == leader.0;
         (!is_deposed && connection.strong_count() > 0 && at.elapsed() < patience).then_some(*leader)
+    }
+
+    /// Returns the time since the leader's last heartbeat.
+    pub(crate) fn silence(&self) -> Option<Duration> {
+        self.lock().contact.as_ref().map(|contact| contact.at.elapsed())
     }
 
     /// Ends the patience with the leader, unless it has sent a heartbeat `since`.
@@ -125,6 +134,17 @@ impl Election {
         self.lock()
             .rival
             .is_some_and(|(term, at)| term == request.vote.leader_id.term && at >= sent_at)
+    }
+
+    /// Leaves `term` to the target of this leader's transfer for `duration`.
+    pub(crate) fn await_successor(&self, term: u64, duration: Duration) {
+        self.lock().successor = Some((term, Instant::now() + duration));
+    }
+
+    /// Whether the pre-vote `request` would compete with the target of this leader's transfer.
+    pub(crate) fn has_successor(&self, request: &VoteRequest) -> bool {
+        let (successor, wanted) = (self.lock().successor, request.vote.leader_id.term);
+        successor.is_some_and(|(term, until)| term == wanted && Instant::now() < until)
     }
 
     /// Returns a guard to hold while `request` is in flight, if `voter` is expected to respond.

@@ -57,6 +57,21 @@ async fn fail_over(node: RaftNode, lost: NodeId) {
     }
 }
 
+/// Starts an election if a restarted follower has not heard from `leader` by the end of its vote
+/// promise. openraft would wait for another election timeout.
+pub(crate) async fn after_restart(shard: &Shard, leader: ReplicaId) {
+    for attempt in 0..2 {
+        // The former leader may have restarted too, and its election goes first.
+        tokio::time::sleep(ATTEMPT_INTERVAL).await;
+        if shard.0.progress.election.silence().is_some() || !led_by(shard, leader.node()) {
+            return;
+        }
+        if is_candidate(shard, leader.node(), attempt) {
+            shard.campaign().await;
+        }
+    }
+}
+
 impl RaftNode {
     /// Tries to make this node the first leader of a shard that was just initialized. All of its
     /// replicas vote for themselves, so the first one to campaign again wins.

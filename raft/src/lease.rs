@@ -41,7 +41,7 @@ pub(crate) fn lease_for(promised_ms: u64) -> Duration {
 /// A promise not to vote for another candidate, which a replica may have made before it restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct VotePromise {
-    leader: ReplicaId,
+    pub(crate) leader: ReplicaId,
     until: Instant,
 }
 

@@ -61,6 +61,11 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
             }
         }
     }
+    report_stop(&shard, &supervisor, &counts);
+}
+
+/// Marks a stopped replica as corrupt or fails the node, unless the stop was requested.
+fn report_stop(shard: &Shard, supervisor: &Supervisor, counts: &Metrics) {
     let state = shard.0.raft.metrics().borrow_watched().running_state.clone();
     shard.0.progress.set_leader(None, shard.role().term, false);
     if shard.halted_at().is_some() {

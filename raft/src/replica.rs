@@ -339,7 +339,7 @@ impl StateMachine {
         &mut self,
         mut entries: impl Stream<Item = io::Result<ApplyItem>> + Unpin,
     ) -> io::Result<()> {
-        let reader = LogReader::new(self.context.log.clone());
+        let mut reader = LogReader::new(self.context.log.clone());
         let mut items: Vec<ApplyItem> = Vec::new();
         let mut bytes = 0;
         while let Some(item) = entries.next().await {

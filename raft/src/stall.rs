@@ -52,7 +52,10 @@ impl StallGuard {
             if let Some(promise) = self.shard.0.promise {
                 tokio::select! {
                     biased;
-                    () = promise.wait_expired() => self.shard.0.raft.runtime_config().elect(true),
+                    () = promise.wait_expired() => {
+                        self.shard.0.raft.runtime_config().elect(true);
+                        crate::failover::after_restart(&self.shard, promise.leader).await;
+                    }
                     () = delayed.wait_for(|delayed| *delayed).map(drop) => {
                         self.guard_while_delayed().await;
                     }

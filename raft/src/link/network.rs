@@ -37,6 +37,12 @@ use crate::types::{
     VoteResponse,
 };
 
+/// The patience of the other followers may end this much later.
+const PATIENCE_MARGIN: Duration = Duration::from_millis(8);
+/// How long a leader leaves the next term to the target of its transfer. By then, the timers of the
+/// other followers have expired too.
+const SUCCESSOR_WAIT_LEASES: u32 = 4;
+
 const TIMEOUT_ERROR: &str = "request timed out";
 
 type RpcError = RPCError<Types>;
@@ -213,6 +219,20 @@ impl Network {
         }
     }
 
+    /// Waits for the end of the patience with a silent leader, if that comes within `limit`. The
+    /// next round of pre-votes could begin a whole election timeout later.
+    async fn outlast_patience(&self, request: &VoteRequest, limit: Duration) {
+        let (factory, patience) = (&self.factory, self.factory.links.load.patience());
+        let election = &factory.progress.election;
+        let left = patience.saturating_sub(election.silence().unwrap_or(patience));
+        let awaited = election.late_leader(request, patience);
+        if left < limit && awaited.is_some_and(|leader| leader != self.target) {
+            // The first replica to ask differs by shard, which spreads the leaders.
+            let turn = factory.shard.0.wrapping_add(factory.own.node().0) % 3;
+            tokio::time::sleep(left + PATIENCE_MARGIN * (1 + turn)).await;
+        }
+    }
+
     /// Fails while another election would disrupt the current one; see [`crate::election`].
     fn check_election(&self) -> Result<(), RpcError> {
         if self.factory.progress.election.may_start() {
@@ -319,7 +339,11 @@ impl RaftNetworkV2<Types> for Network {
         rpc: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
+        self.outlast_patience(&rpc, option.hard_ttl()).await;
         self.check_election()?;
+        if self.factory.progress.election.has_successor(&rpc) {
+            return Err(self.withheld("the target of the leadership transfer may still win"));
+        }
         let frame = self.frame(FrameKind::PreVote, codec::encode_vote_request(&rpc), Vec::new());
         let (election, sent_at) = (&self.factory.progress.election, Instant::now());
         let late_leader = || election.late_leader(&rpc, self.factory.links.load.patience());
@@ -380,12 +404,21 @@ impl RaftNetworkV2<Types> for Network {
         // Give up the leader lease before transferring leadership, because a new leader can then be
         // elected before the lease expires. Doing it here also covers the transfers that openraft
         // starts itself.
+        let (progress, term) = (&self.factory.progress, request.from_leader().leader_id.term);
         if !mutant::is(Mutant::TransferWithinLease) {
-            self.factory.progress.revoke_lease(request.from_leader().leader_id.term);
+            progress.revoke_lease(term);
+        }
+        let is_successor = *request.to_node_id() == self.target.0;
+        if is_successor {
+            let duration = self.factory.links.lease() * SUCCESSOR_WAIT_LEASES;
+            progress.election.await_successor(term + 1, duration);
         }
         let body = codec::encode_transfer(&request);
         let frame = self.frame(FrameKind::TransferLeader, body, Vec::new());
-        self.call(frame, option.hard_ttl().max(Duration::from_millis(500))).await?;
-        Ok(Ok(()))
+        let response = self.call(frame, option.hard_ttl().max(Duration::from_millis(500))).await;
+        if is_successor && response.is_err() {
+            progress.election.await_successor(term + 1, Duration::ZERO);
+        }
+        response.map(|_| Ok(()))
     }
 }

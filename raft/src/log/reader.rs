@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, Stream, TryStreamExt as _};
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::payload::{PayloadLocation, Payloads as _};
-use kontiki_storage::{Error, Family, View, key};
+use kontiki_storage::{Family, View, key};
 use openraft::{AsyncRuntime as _, OptionalSend, RaftLogReader};
 use tokio::task::JoinHandle;
 
@@ -27,13 +27,24 @@ const APPLY_ENTRIES: usize = 512;
 /// The maximum size of one read when applying, and of the commands that one stream yields.
 const APPLY_BYTES: usize = 8 << 20;
 
-/// The longest wait for the repair of a payload in one read, and the pause after a failed repair.
-const REPAIR_WAIT: Duration = Duration::from_millis(250);
+/// The longest wait for payloads in one read, and the pause after a failed repair.
+const LOAD_WAIT: Duration = Duration::from_millis(250);
 
 pub(crate) struct LogReader {
     log: Arc<ShardLog>,
-    /// The repair of a payload that the last read needed.
-    repair: Option<JoinHandle<()>>,
+    /// The first index of the last read, while its payloads are being loaded or repaired.
+    loading: Option<(u64, Load)>,
+    /// The entries after the last one whose commands were restored.
+    read_ahead: std::vec::IntoIter<Entry>,
+}
+
+/// A task that loads payloads. It is canceled with its reader.
+struct Load(JoinHandle<io::Result<Entries>>);
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
 }
 
 /// The limits of one read.
@@ -45,17 +56,23 @@ struct Limit {
 
 impl LogReader {
     pub(crate) fn new(log: Arc<ShardLog>) -> Self {
-        Self { log, repair: None }
+        Self { log, loading: None, read_ahead: Entries::new().into_iter() }
     }
 
     /// Reads the commands of an entry again if [`entries_stream`](Self::entries_stream) has omitted
     /// them.
-    pub(crate) fn restore_commands(&self, entry: &mut Entry) -> io::Result<()> {
+    pub(crate) fn restore_commands(&mut self, entry: &mut Entry) -> io::Result<()> {
         if matches!(&entry.payload, EntryPayload::Normal(it) if it.commands.is_empty()) {
-            let (id, limit) = (entry.log_id, Limit { entries: 1, bytes: APPLY_BYTES });
-            let stored = self.read(id.index, id.index + 1, limit, false)?.pop();
+            let id = entry.log_id;
+            let mut stored = self.read_ahead.find(|stored| stored.log_id == id);
+            if stored.is_none() {
+                let limit = Limit { entries: APPLY_ENTRIES, bytes: APPLY_BYTES };
+                let end = id.index + APPLY_ENTRIES as u64;
+                self.read_ahead = self.read(id.index, end, limit, false)?.into_iter();
+                stored = self.read_ahead.next().filter(|stored| stored.log_id == id);
+            }
             let missing = || io::Error::other(format!("committed entry {id} is not in the log"));
-            *entry = stored.filter(|stored| stored.log_id == id).ok_or_else(missing)?;
+            *entry = stored.ok_or_else(missing)?;
         }
         Ok(())
     }
@@ -117,46 +134,31 @@ impl LogReader {
         }
         Ok(entries)
     }
-
-    /// Like [`read`](Self::read), and also loads the payloads that are not in memory.
-    async fn read_with_payloads(&self, from: u64, to: u64, limit: Limit) -> io::Result<Entries> {
-        let mut entries = self.read(from, to, limit, true)?;
-        let store = &self.log.context.payloads;
-        let (mut locations, mut missing) = (Vec::new(), Vec::new());
-        for (location, bytes) in entries.iter_mut().flat_map(unloaded) {
-            // A miss starts a disk read outside the pool's limit, so stop trying after the first.
-            if missing.is_empty() {
-                *bytes = store.read_cached(location);
-            }
-            if bytes.is_none() {
-                locations.push(location);
-                missing.push(bytes);
-            }
-        }
-        if missing.is_empty() {
-            return Ok(entries);
-        }
-        // The entries may be purged or truncated during the wait.
-        let _pin = store.pin();
-        for (loaded, bytes) in store.load(locations).await.into_iter().zip(missing) {
-            *bytes = Some(loaded.map_err(|error| match error.damaged_payload() {
-                Some(_) => crate::error::io(error),
-                None => self.log.storage_error(error),
-            })?);
-        }
-        Ok(entries)
-    }
 }
 
-/// Repairs a payload, or else records that the entries from `start` on cannot be sent.
-async fn repair(log: Arc<ShardLog>, location: PayloadLocation, start: u64) {
+/// Loads the payloads of `entries` that are not in memory. If one is damaged, returns no entries
+/// after repairing it, or after recording that the entries from `start` on cannot be sent.
+async fn load(log: &ShardLog, mut entries: Entries, start: u64) -> io::Result<Entries> {
     let store = &log.context.payloads;
-    if store.repair(location).await.is_err()
-        || store.load(vec![location]).await.iter().any(Result::is_err)
-    {
-        log.unsendable.fetch_max(start + 1, Ordering::Relaxed);
-        tokio::time::sleep(REPAIR_WAIT).await;
+    let (locations, missing): (Vec<_>, Vec<_>) = entries.iter_mut().flat_map(unloaded).unzip();
+    for (loaded, bytes) in store.load(locations).await.into_iter().zip(missing) {
+        let error = match loaded {
+            Ok(loaded) => {
+                *bytes = Some(loaded);
+                continue;
+            }
+            Err(error) => error,
+        };
+        let Some(location) = error.damaged_payload() else { return Err(log.storage_error(error)) };
+        if store.repair(location).await.is_err()
+            || store.load(vec![location]).await.iter().any(Result::is_err)
+        {
+            log.unsendable.fetch_max(start + 1, Ordering::Relaxed);
+            tokio::time::sleep(LOAD_WAIT).await;
+        }
+        return Ok(Entries::new());
     }
+    Ok(entries)
 }
 
 /// Returns the locations of the payloads that are not in memory, and the fields for their bytes.
@@ -257,28 +259,42 @@ impl RaftLogReader<Types> for LogReader {
         Ok(self.log.vote().map(|vote| Vote { committed: vote.committed && keeps_promise, ..vote }))
     }
 
-    /// Returns no entries while a payload is damaged. openraft then sends a heartbeat instead, and
-    /// asks again until the entry is purged.
+    /// Returns no entries while a payload is slow to load, or damaged. openraft then sends a
+    /// heartbeat instead, and asks again until the entry is purged.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        // A repair must not prolong a read. Once its stream is closed, a purge waits for the read,
-        // and so does every later append and vote.
-        if let Some(repair) = &mut self.repair
-            && tokio::time::timeout(REPAIR_WAIT, repair).await.is_err()
-        {
-            return Ok(Vec::new());
-        }
-        self.repair = None;
-        let limit = Limit { entries: 1024, bytes: self.log.context.append_bytes_max };
-        let error = match self.read_with_payloads(start, end, limit).await {
-            Ok(entries) => return Ok(entries),
-            Err(error) => error.downcast::<Error>()?,
+        let mut loading = if let Some(it) = self.loading.take().filter(|it| it.0 == start) {
+            it.1
+        } else {
+            let limit = Limit { entries: 1024, bytes: self.log.context.append_bytes_max };
+            let mut entries = self.read(start, end, limit, true)?;
+            let store = &self.log.context.payloads;
+            // A miss starts a disk read outside the pool's limit, so stop trying after the first.
+            let is_cached = entries.iter_mut().flat_map(unloaded).all(|(location, bytes)| {
+                *bytes = store.read_cached(location);
+                bytes.is_some()
+            });
+            if is_cached {
+                return Ok(entries);
+            }
+            // The entries may be purged or truncated during the load.
+            let (log, pin) = (self.log.clone(), store.pin());
+            Load(Runtime::spawn(async move {
+                let _pin = pin;
+                load(&log, entries, start).await
+            }))
         };
-        let Some(location) = error.damaged_payload() else { return Err(crate::error::io(error)) };
-        self.repair = Some(Runtime::spawn(repair(self.log.clone(), location, start)));
-        Ok(Vec::new())
+        // A read must end soon. Once its stream is closed, a purge waits for it, and so does every
+        // later append and vote.
+        let Ok(loaded) = tokio::time::timeout(LOAD_WAIT, &mut loading.0).await else {
+            self.loading = Some((start, loading));
+            return Ok(Vec::new());
+        };
+        let mut entries = loaded.map_err(io::Error::other)??;
+        entries.retain(|entry| entry.log_id.index < end);
+        Ok(entries)
     }
 }

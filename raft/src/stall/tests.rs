@@ -300,9 +300,19 @@ async fn a_leader_returns_if_the_target_of_its_transfer_fails() {
         }
         nodes[0].shard.transfer_leader(nodes[1].shard.replica()).await.unwrap();
         sleep(Duration::from_millis(100)).await;
-        let applied = timeout(Duration::from_secs(1), nodes[0].write()).await;
+        let limit = Duration::from_millis(if accepts { 1_500 } else { 500 });
+        let applied = timeout(limit, nodes[0].write()).await;
         assert_eq!(applied.expect("the leader campaigns").term, term + 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_does_not_take_its_leadership_back_from_a_slow_target() {
+    let nodes = cluster(3).await;
+    nodes[1..].iter().for_each(|node| node.delay_syncs(Duration::from_millis(400)));
+    nodes[0].shard.transfer_leader(nodes[1].shard.replica()).await.unwrap();
+    sleep(SOON).await;
+    assert!(nodes[1].shard.role().ready);
 }
 
 /// The followers' timers start at the same heartbeat, and only their timeouts differ.
@@ -316,8 +326,11 @@ async fn a_silent_leader_is_replaced_in_one_election() {
         for node in &nodes[1..] {
             node.set_rates_to(&nodes[0], 0, 0);
         }
+        let heartbeat_at = Instant::now() - nodes[1].shard.0.progress.election.silence().unwrap();
         let leader = timeout(SOON, ready_leader(&nodes[1..])).await.expect("a new leader");
         assert_eq!(leader.shard.role().term, term + 1, "the vote was not split");
+        let ms = heartbeat_at.elapsed().as_millis();
+        assert!((2_000..2_100).contains(&ms), "it begins as the patience ends: {ms} ms");
         for node in &nodes {
             node.raft.shutdown().await;
         }

@@ -39,6 +39,41 @@ fn a_move_does_not_wait_for_a_replica_of_the_move_that_it_replaces() {
     it.move_shard(DATA, &[1]);
 }
 
+/// The joint configuration lists all three voters, but has no quorum without the first.
+#[test]
+fn a_move_that_is_interrupted_between_its_two_steps_is_finished() {
+    let mut it = Situation::start(3);
+    it.move_shard(DATA, &[1]);
+    it.until("the removal of the replicas", |it| {
+        it.replica(2, DATA).or(it.replica(3, DATA)).is_none()
+    });
+    it.start_move(DATA, &[1, 2, 3]);
+    it.until("joint consensus", |it| it.replica(1, DATA).unwrap().is_joint());
+    // The first step reaches the disk, but is not committed.
+    it.cluster.nodes[&1].set_stalled(true);
+    it.wait_ms(50);
+    it.cluster.stop(1, StopMode::Killed);
+    it.cluster.nodes[&1].set_stalled(false);
+    it.cluster.start(1);
+    it.until("the restart", |it| it.replica(1, DATA).is_some_and(|it| it.is_joint()));
+    it.wait_healthy();
+    it.wait_ms(1_000);
+    it.cluster.stop(1, StopMode::Killed);
+    it.until("a leader without the first voter", |it| it.cluster.leader(DATA.0).is_some());
+}
+
+#[test]
+fn followers_elect_a_leader_as_soon_as_their_promises_end_after_a_restart() {
+    let mut it = Situation::start(3);
+    it.wait_ms(500);
+    (1..=3).for_each(|node| it.cluster.stop(node, StopMode::Killed));
+    (2..=3).for_each(|node| it.cluster.start(node));
+    let started = it.cluster.now();
+    it.until("a leader", |it| it.cluster.leader(DATA.0).is_some());
+    let ms = it.cluster.now() - started;
+    assert!((340..600).contains(&ms), "{ms} ms");
+}
+
 /// Restarts nodes with a corrupt catalog row, and waits until they serve with new replicas.
 fn corrupt_catalogs_and_wait_for_rebuild(it: &mut Situation, nodes: &[u32]) {
     let mut corrupt = Vec::new();

@@ -91,7 +91,8 @@ impl Cluster {
             .learners
             .iter()
             .any(|learner| self.is_stray(placement, &status.learners, *learner));
-        placement.initialized && placement.target.is_none() && voters == placement.voters && !stray
+        let is_settled = placement.initialized && placement.target.is_none() && !shard.is_joint();
+        is_settled && voters == placement.voters && !stray
     }
 
     /// Whether `learner` should be removed from the Raft group because it is no longer needed.
@@ -140,7 +141,10 @@ impl Cluster {
     /// result to the catalog.
     async fn change(&self, shard: &Shard, placement: Placement) -> Result<(), String> {
         let text = |error: ControlError| error.to_string();
-        if let Some(target) = placement.target.clone().filter(|_| placement.initialized) {
+        // Earlier releases could report a change as done after its first step.
+        let unfinished = || shard.is_joint().then(|| shard.status().voters);
+        let target = placement.target.clone().or_else(unfinished);
+        if let Some(target) = target.filter(|_| placement.initialized) {
             let status = shard.status();
             let is_listed = placement.replicas().iter().any(|it| status.voters.contains(it));
             if !is_listed && self.with_catalog(Catalog::has_added_shards) {
@@ -154,7 +158,7 @@ impl Cluster {
             }
             let voters: BTreeSet<ReplicaId> = status.voters.iter().copied().collect();
             let wanted: BTreeSet<ReplicaId> = target.iter().copied().collect();
-            if voters != wanted {
+            if voters != wanted || shard.is_joint() {
                 self.wait_caught_up(shard, &wanted).await?;
                 self.check_repaired(shard, &voters, &wanted).await?;
                 // Every node needs catalog updates, so a removed catalog voter stays on as a
@@ -258,6 +262,9 @@ impl Cluster {
     /// the group.
     async fn report(&self, shard: &Shard, version: PlacementVersion) -> Result<(), String> {
         shard.read_barrier().await.map_err(|error| error.to_string())?;
+        if shard.is_joint() {
+            return Err("the change of the voters is unfinished".to_owned());
+        }
         let voters = shard.status().voters;
         let command = Command::CommitPlacement { shard: shard.id(), version, voters };
         self.propose(command).await.map(|_| ()).map_err(|error| error.to_string())
