@@ -276,8 +276,7 @@ impl Payloads for Files {
             let Some(disk) = self.directory.system.simulated() else {
                 return crate::blocking::run(|| self.sync_blocking());
             };
-            let finished = disk.run_sync(&|| self.sync_blocking());
-            finished.await
+            disk.run_sync(&|| self.sync_blocking()).await
         })
     }
 

@@ -139,7 +139,8 @@ pub const SYNC_ERROR: FaultKind = FaultKind {
     name: "sync-error",
     description: "a disk sync fails on a node, and the unsynced writes are lost",
     disk: true,
-    duration_ms: (500, 2_000),
+    // Longer than the interval between two syncs of the segment files.
+    duration_ms: (1_500, 2_500),
     create: |rng| Box::new(SyncError { rng, node: 0 }),
     ..DEFAULTS
 };

@@ -143,10 +143,12 @@ impl<'a> Target<'a> {
     fn sync(&mut self) -> Result<(), Error> {
         self.unsynced = 0;
         self.file.sync().map_err(|errno| {
+            let error = Error::io(format!("syncing {}", self.name()), errno.into());
+            let error = self.files.poison_with(error);
             // The kernel may keep the zeros cached without ever writing them. After the restart,
             // the payloads would look erased.
             self.file.evict(&(0..u32::MAX.into()));
-            self.files.poison_with(Error::io(format!("syncing {}", self.name()), errno.into()))
+            error
         })
     }
 }

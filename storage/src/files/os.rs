@@ -158,7 +158,8 @@ impl File for fs::File {
     }
 
     fn sync(&self) -> Result<(), Errno> {
-        rustix::io::retry_on_intr(|| rustix::fs::fdatasync(self))
+        // An interrupted call may have consumed a write error, so a retry could report success.
+        rustix::fs::fdatasync(self)
     }
 
     fn status(&self) -> io::Result<Status> {

@@ -62,10 +62,13 @@ pub trait FileSystem: Debug + Send + Sync {
     }
 }
 
+/// Makes the blocking system calls of one sync.
+pub type SyncCall<'a> = dyn Fn() -> Result<(), Error> + Sync + 'a;
+
 /// Replaces threads and blocking calls, which a deterministic run on one thread cannot have.
 pub trait SimulatedDisk: Sync {
     /// Calls `sync`, and returns its result once its file syncs have finished in simulated time.
-    fn run_sync(&self, sync: &dyn Fn() -> Result<(), Error>) -> BoxFuture<'_, Result<(), Error>>;
+    fn run_sync<'a>(&'a self, sync: &'a SyncCall<'a>) -> BoxFuture<'a, Result<(), Error>>;
 
     /// Returns the duration of this many consecutive reads that miss the cache.
     fn start_reads(&self, count: usize) -> Duration;

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use super::contents::{Contents, Write};
 use super::{Entry, FilesDevice, StoredFile};
 use crate::error::Error;
-use crate::files::system::{File, FileSystem, Mode, SimulatedDisk, Status};
+use crate::files::system::{File, FileSystem, Mode, SimulatedDisk, Status, SyncCall};
 use crate::id::SegmentId;
 use crate::memory::{Device, Disk};
 use crate::payload::PayloadLocation;
@@ -78,25 +78,32 @@ impl FileSystem for DirectoryHandle {
 }
 
 impl SimulatedDisk for DirectoryHandle {
-    fn run_sync(&self, sync: &dyn Fn() -> Result<(), Error>) -> BoxFuture<'_, Result<(), Error>> {
-        let (last, delay) = {
-            let mut device = self.disk.files();
-            device.deferring += 1;
-            (device.writes, device.status.fault_settings.delay)
-        };
-        let result = sync();
-        self.disk.files().deferring -= 1;
+    fn run_sync<'a>(&'a self, sync: &'a SyncCall<'a>) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
+            let (last, delay, will_fail) = {
+                let device = self.disk.files();
+                let settings = &device.status.fault_settings;
+                (device.writes, settings.delay, settings.fail_sync)
+            };
+            // A failure is reported only at the end, so the store accepts appends until then.
+            let started = (!will_fail).then(|| {
+                self.disk.files().deferring += 1;
+                let result = sync();
+                self.disk.files().deferring -= 1;
+                result
+            });
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
             }
             self.disk.wait_while_stalled(Device::Payloads).await;
-            let mut device = self.disk.files();
-            device.status.check_epoch(self.epoch)?;
-            // With threads, later writes may have joined the sync.
-            let last = if delay.is_zero() { device.writes } else { last };
-            device.finish_syncs(last);
-            result
+            {
+                let mut device = self.disk.files();
+                device.status.check_epoch(self.epoch)?;
+                // With threads, later writes may have joined the sync.
+                let last = if delay.is_zero() { device.writes } else { last };
+                device.finish_syncs(last);
+            }
+            started.unwrap_or_else(sync)
         })
     }
 
