@@ -182,7 +182,7 @@ fn filters_between_exchanges_require_their_feature_level() {
     let rejection = rejection_of(&mut shard, filtered("all", "direct", "body.n > 1"));
     assert_eq!(rejection.code(), 3);
     let expected = "the cluster's feature level is 1, expected at least 2 for a filter on a \
-                    binding to an exchange: upgrade all nodes, then run `kontiki cluster \
+                    binding to the exchange direct: upgrade all nodes, then run `kontiki cluster \
                     raise-feature-level`";
     assert!(rejection.to_string().starts_with(expected), "{rejection}");
     shard.apply(Command::SetFeatureLevel { level: FeatureLevel::EXCHANGE_FILTERS }, &[]).unwrap();

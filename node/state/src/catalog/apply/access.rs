@@ -258,7 +258,10 @@ fn check_name(catalog: &Catalog, field: &str, name: &str) -> Result<(), Rejectio
     }
     if name.contains(':') {
         let level = catalog.require_cluster()?.feature_level;
-        level.require(FeatureLevel::NAMES_WITH_COLONS, format_args!("a colon in the {field}"))?;
+        level.require(
+            FeatureLevel::NAMES_WITH_COLONS,
+            format_args!("the colon in {field} {name:?}"),
+        )?;
     }
     Ok(())
 }

@@ -144,8 +144,9 @@ fn check_filter(
     level: FeatureLevel,
 ) -> Result<(), Rejection> {
     let Some(filter) = filter else { return Ok(()) };
-    if matches!(route.destination, Destination::Exchange(_)) {
-        level.require(FeatureLevel::EXCHANGE_FILTERS, "a filter on a binding to an exchange")?;
+    if let Destination::Exchange(name) = &route.destination {
+        let feature = format_args!("a filter on a binding to the exchange {name}");
+        level.require(FeatureLevel::EXCHANGE_FILTERS, feature)?;
     }
     let bytes = filter.text.len();
     if bytes == 0 || bytes > FILTER_BYTES_MAX {
