@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_storage::memory::Device;
 use tokio::time::Instant;
 
 use super::cluster::{TestCluster, three_nodes_at};
@@ -291,6 +292,24 @@ async fn queue_names_are_generated_and_queue_gauges_are_exported() {
 /// Starts a cluster whose leaders have consumers only in memory.
 async fn cluster_at_level_8() -> TestCluster {
     three_nodes_at(FeatureLevel(8), Options::default()).await
+}
+
+#[tokio::test]
+async fn a_higher_priority_does_not_take_over_while_a_lease_is_being_stored() {
+    let cluster = cluster_at_level_8().await;
+    cluster.nodes[&1].declare("q", &[("single_active_consumer", "true")]).await;
+    for body in ["1", "2"] {
+        cluster.nodes[&1].send_text("q", body).await;
+    }
+    let leader = &cluster.nodes[&cluster.leader("q")];
+    eventually("the leader knows the queue", || !leader.is_deleted("q")).await;
+    leader.disk.faults().set_sync_delay(Device::Rows, Duration::from_millis(600));
+    let high = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        leader.consume("q", ("high", 1), 1_500).await
+    };
+    let (low, high) = tokio::join!(leader.consume("q", ("low", 0), 20_000), high);
+    assert_eq!((bodies(low), bodies(high)), (vec!["1".into()], vec![]));
 }
 
 /// Attaches consumer `a` to a new queue `q`, isolates the queue's leader, and attaches `b` at the

@@ -44,7 +44,9 @@ impl Dispatcher {
                 }
             }
         }
-        let first = self.waiting.front().map(|waiter| (&waiter.consumer, waiter.priority));
+        // The registry does not know the leases in flight yet, so no consumer may take over.
+        let first = self.waiting.front().filter(|_| self.in_flight.is_empty());
+        let first = first.map(|waiter| (&waiter.consumer, waiter.priority));
         let mut plan = registry.plan(now, &state.totals, first, &is_live);
         // This only avoids useless commands: `apply` decides which consumer is active.
         if let Some(key) = state.consumers.active.filter(|_| self.is_single_active)
