@@ -202,3 +202,25 @@ async fn a_read_for_a_follower_does_not_wait_for_a_repair_to_end() {
         assert_eq!(shard.0.log.take_unsendable(), None);
     }
 }
+
+#[tokio::test]
+async fn a_read_for_a_follower_does_not_wait_for_a_slow_disk() {
+    let options = Options { log_keep_ms: 600_000, ..Cluster::options() };
+    let cluster = cluster_with_batches(options).await;
+    let (shard, faults) = (cluster.shard(0), cluster.disks[0].faults());
+    let last = shard.applied().0;
+    shard.0.log.trim_tail(last);
+    let mut reader = crate::log::LogReader::new(shard.0.log.clone());
+    let mut read = async || {
+        openraft::RaftLogReader::limited_get_log_entries(&mut reader, last, last + 1).await.unwrap()
+    };
+    let delay = Duration::from_secs(3);
+    faults.set_read_latency(kontiki_storage::memory::ReadLatency {
+        delay,
+        miss_percent: 100,
+        seed: 1,
+    });
+    assert_eq!(read().await, []);
+    // Later reads continue the same load.
+    while read().await.is_empty() {}
+}
