@@ -229,6 +229,7 @@ async fn the_certificates_have_expiry_metrics_on_a_node_without_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(deprecated, reason = "the test has only one crypto provider")]
 async fn http_works_with_mutual_tls() {
     let credentials = Credentials::new();
     let certificate = credentials.pair.cert.der().clone();
