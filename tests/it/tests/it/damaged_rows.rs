@@ -14,7 +14,9 @@ const BATCHES: usize = 15;
 
 /// Starts nodes with one data shard, which store all batches of these tests in rows.
 async fn launch(name: &str, nodes: u32) -> Cluster {
-    let config = Some("[raft]\ninline_bytes_max = 65536\n[cluster]\nshards = 1\n".to_owned());
+    // Without a frequent scrub, a restarted node may never read its damaged rows.
+    let raft = "[raft]\ninline_bytes_max = 65536\nscrub_interval_ms = 3000\n";
+    let config = Some(format!("{raft}[cluster]\nshards = 1\n"));
     Cluster::launch(name, nodes, LaunchConfig { config, ..LaunchConfig::default() }).await
 }
 
