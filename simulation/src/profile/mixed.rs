@@ -150,6 +150,10 @@ impl SeedParams {
     pub(super) fn adjust_to_clients(&mut self) {
         if self.clients.contains(&Workload::PartitionMover) {
             self.cluster.shards = self.cluster.shards.max(2);
+            // Every move writes a partition again, so the logs hold about eight times the data.
+            if self.raft.copy_bytes_per_second > 0 {
+                self.raft.copy_bytes_per_second = self.message_sizes.volume_bytes();
+            }
         }
         if self.clients.contains(&Workload::StreamWorker) {
             self.broker.queues.receive_bytes_max = settings::receive_bytes_max(self.seed);

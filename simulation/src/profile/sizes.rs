@@ -37,7 +37,7 @@ impl MessageSizes {
     }
 
     /// Returns roughly how many bytes a run stores on each replica.
-    fn volume_bytes(self) -> u64 {
+    pub(super) fn volume_bytes(self) -> u64 {
         match self {
             Self::Tiny | Self::Mixed => 1 << 20,
             Self::Medium | Self::Large => 4 << 20,

@@ -53,6 +53,10 @@ fn message_label(message: RecordName) -> String {
 /// Checks that every confirmed or delivered message was acknowledged. Every run ends with an empty
 /// queue, so any other message was lost.
 fn check_until_acked(evidence: &Evidence) -> Result<(), Violation> {
+    if evidence.end.whole_at.is_none() {
+        // The queue was not drained, and the run fails the liveness check.
+        return Ok(());
+    }
     let (mut stored, mut acked) = (BTreeMap::new(), BTreeSet::new());
     for (op, call) in calls(evidence) {
         match call {
