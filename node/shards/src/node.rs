@@ -117,6 +117,7 @@ pub struct Node {
     raft_metrics: kontiki_raft::Metrics,
     supervisor: Supervisor,
     stopping: watch::Sender<bool>,
+    isolated: watch::Sender<bool>,
     /// The number of existing [`ShutdownGuard`]s, each of which delays shutdown.
     guards: watch::Sender<usize>,
 }
@@ -202,6 +203,7 @@ impl Node {
             raft_metrics,
             supervisor,
             stopping: watch::channel(false).0,
+            isolated: watch::channel(false).0,
             guards: watch::channel(0).0,
             options,
         };
@@ -299,6 +301,12 @@ impl Node {
     pub async fn stopped(&self) {
         // `wait_for` cannot fail, because the node owns the watch channel's sender.
         let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
+    }
+
+    /// Records whether this node is isolated: it can neither serve nor forward any request, while
+    /// the other nodes probably have a quorum. Returns whether that is a change.
+    pub fn set_isolated(&self, is_isolated: bool) -> bool {
+        self.isolated.send_if_modified(|was| std::mem::replace(was, is_isolated) != is_isolated)
     }
 
     /// Reserves memory for a client's write, to be held until the response is sent.
