@@ -129,7 +129,7 @@ impl Node {
     async fn renew_once(&self) -> Option<()> {
         let replica = self.raft.shard(ShardId::CATALOG).filter(|it| !it.has_failed())?;
         let (applied_index, sent) = (replica.applied().0, Instant::now());
-        let lease = Some(CatalogLease { node: self.id.0, applied_index });
+        let lease = Some(CatalogLease { node: self.id.0, applied_index, ..Default::default() });
         let request = BarrierRequest { lease, ..BarrierRequest::default() };
         let index = self.commit_index(ShardId::CATALOG, request, sent + LEASE).await?;
         // Catch up before renewing the lease again. Otherwise a stuck replica would keep its lease
@@ -167,7 +167,7 @@ mod tests {
     const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 
     fn report(table: &LeaseTable, node: u32, applied_index: u64) {
-        table.grant(CatalogLease { node, applied_index });
+        table.grant(CatalogLease { node, applied_index, ..Default::default() });
     }
 
     async fn waited(table: &LeaseTable, index: u64) -> Duration {
