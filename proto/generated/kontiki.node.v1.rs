@@ -415,6 +415,10 @@ pub struct ProposeRequest {
     /// With `messages`: the number of messages. Older nodes send 0.
     #[prost(uint32, tag = "10")]
     pub message_count: u32,
+    /// The leader drops the command if it has not proposed it within this time. 0: it never does.
+    /// Older nodes ignore it.
+    #[prost(uint32, tag = "11")]
+    pub expiry_ms: u32,
     /// A hint that the command may make a queue's messages deliverable. The leader can then lease them
     /// to waiting consumers right away, without first waiting for the command to commit.
     #[prost(oneof = "propose_request::Brings", tags = "7, 8")]
@@ -486,6 +490,12 @@ pub struct CatalogLease {
     /// The index up to which the node has applied the catalog.
     #[prost(uint64, tag = "2")]
     pub applied_index: u64,
+    /// Identifies the node's process; 0 from earlier releases.
+    #[prost(uint64, tag = "3")]
+    pub process: u64,
+    /// The process no longer uses its copy of the catalog, so that changes need not wait for it.
+    #[prost(bool, tag = "4")]
+    pub released: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarrierResponse {
@@ -645,6 +655,9 @@ pub struct StatusResponse {
     /// The token issuers of which the node has no signing key. Not set by older releases.
     #[prost(string, repeated, tag = "17")]
     pub keyless_issuers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Not set by older releases.
+    #[prost(message, optional, tag = "18")]
+    pub fitness: ::core::option::Option<Fitness>,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {
@@ -799,6 +812,60 @@ pub mod status_response {
         /// For the network: the nodes whose links are full.
         #[prost(uint32, repeated, tag = "3")]
         pub peers: ::prost::alloc::vec::Vec<u32>,
+    }
+}
+/// A node's measurements, and its judgment of itself relative to the other nodes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Fitness {
+    #[prost(message, repeated, tag = "1")]
+    pub links: ::prost::alloc::vec::Vec<fitness::Link>,
+    /// Duration of the last disk syncs.
+    #[prost(uint64, tag = "2")]
+    pub sync_ms: u64,
+    /// The nodes to which this one has no working link, although a majority has one.
+    #[prost(uint32, repeated, tag = "3")]
+    pub cut_nodes: ::prost::alloc::vec::Vec<u32>,
+    /// Set while the node is much slower than a majority of the nodes.
+    #[prost(message, optional, tag = "4")]
+    pub slowness: ::core::option::Option<fitness::Slowness>,
+    /// Whether the node and those to which it has working links are no majority.
+    #[prost(bool, tag = "5")]
+    pub in_minority: bool,
+    #[prost(bool, tag = "6")]
+    pub stopping: bool,
+}
+/// Nested message and enum types in `Fitness`.
+pub mod fitness {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Link {
+        #[prost(uint32, tag = "1")]
+        pub node: u32,
+        /// Time since the peer last responded. A working link is polled every second.
+        #[prost(uint64, tag = "2")]
+        pub silence_ms: u64,
+        /// The shortest recent round trip; absent unless the link has been up for several polls.
+        #[prost(uint64, optional, tag = "3")]
+        pub round_trip_ms: ::core::option::Option<u64>,
+        /// The mean recent round trip, which includes queueing and retransmissions.
+        #[prost(uint64, tag = "4")]
+        pub delay_ms: u64,
+        /// Whether the last connection was closed instead of timing out, as when the peer exits.
+        #[prost(bool, tag = "5")]
+        pub closed: bool,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Slowness {
+        /// Whether the delay is that of syncs. Otherwise it is that of round trips.
+        #[prost(bool, tag = "1")]
+        pub disk: bool,
+        #[prost(uint64, tag = "2")]
+        pub delay_ms: u64,
+        /// The delay that a majority of the nodes do not exceed.
+        #[prost(uint64, tag = "3")]
+        pub usual_ms: u64,
+        /// Start of the slowness, in milliseconds since 1970.
+        #[prost(int64, tag = "4")]
+        pub since_ms: i64,
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

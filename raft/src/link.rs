@@ -7,6 +7,7 @@
 
 mod catch_up;
 mod client;
+mod contact;
 mod copy_source;
 mod foreign;
 mod fragments;
@@ -32,6 +33,7 @@ use kontiki_storage::id::NodeId;
 use tokio::sync::mpsc;
 
 pub(crate) use self::client::Links;
+pub use self::contact::LinkState;
 pub(crate) use self::copy_source::CopySource;
 pub use self::foreign::{ForeignCaller, ForeignCallers};
 pub(crate) use self::network::NetworkFactory;

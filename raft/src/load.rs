@@ -107,6 +107,10 @@ impl Load {
         self.lock().sending.get()
     }
 
+    pub(crate) fn delayed_bytes(&self) -> u64 {
+        self.lock().delayed_bytes
+    }
+
     /// While a link is congested, delays `bytes` of a copy until clients have had their share.
     pub(crate) async fn yield_to_clients(&self, bytes: u64) {
         let (started, share) = (Instant::now(), self.lock().delayed_bytes + bytes * CLIENT_WEIGHT);

@@ -57,6 +57,8 @@ struct SyncState {
     synced: Instant,
     /// The moving average of the duration of disk syncs.
     average: Duration,
+    /// The duration of the last disk sync.
+    last: Duration,
     /// Whether the last disk sync took longer than `raft.sync_stall_ms`. If so, the disk counts as
     /// stalled until a sync takes less.
     exceeded: bool,
@@ -72,6 +74,7 @@ impl SyncMonitor {
             started: None,
             synced: Instant::now(),
             average: Duration::ZERO,
+            last: Duration::ZERO,
             exceeded: false,
             quick_at: None,
             responsive_peers: BTreeSet::new(),
@@ -102,7 +105,7 @@ impl SyncMonitor {
             return;
         }
         state.synced = started + elapsed;
-        state.average = (state.average * 3 + elapsed) / 4;
+        (state.average, state.last) = ((state.average * 3 + elapsed) / 4, elapsed);
         state.exceeded = elapsed > self.limit;
         if !state.exceeded {
             state.responsive_peers.clear();
@@ -121,6 +124,13 @@ impl SyncMonitor {
     pub(crate) fn delay(&self) -> Duration {
         let state = self.lock();
         if state.synced.elapsed() < AVERAGE_TTL { state.average } else { Duration::ZERO }
+    }
+
+    /// Returns how long the last disk syncs took, and the time since the last one. One fast sync
+    /// shows that a disk has recovered, but one slow sync does not show that it is slow.
+    pub(crate) fn last(&self) -> (Duration, Duration) {
+        let state = self.lock();
+        (state.average.min(state.last), state.synced.elapsed())
     }
 
     pub(crate) fn is_idle(&self) -> bool {

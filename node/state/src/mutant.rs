@@ -68,6 +68,10 @@ pub enum Mutant {
     EmptyDiskFoundsAgain,
     /// A cluster is reported as healthy although replicas are missing or lagging.
     HealthIgnoresReplicas,
+    /// A leader keeps its shards although one node cannot reach it.
+    LeadWhilePartlyCut,
+    /// A leader keeps its shards although it is much slower than the other nodes.
+    LeadWhileSlow,
     /// Deleting a queue discards the dead letters that it has not yet moved to their target.
     QueueDeleteDropsOutbox,
     /// A restored cluster reissues the receipts and producer ids of the old one.

@@ -2,7 +2,7 @@
 
 mod connect;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use kontiki_storage::id::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use super::contact::Contact;
 use super::outbox::{Outbox, Priority, RECEIPT_SESSION};
 use crate::clocks::Clocks;
 use crate::host::Dialer;
@@ -25,9 +26,6 @@ use crate::supervisor::Supervisor;
 const LEGACY_PROMISE_MS: u32 = 300;
 /// Timeout for opening a connection to a peer.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Number of recent round-trip measurements to keep. Their minimum is used, which ignores temporary
-/// delays.
-const ROUND_TRIP_SAMPLES: usize = 4;
 
 /// The error text of a request that got no response because the link is down.
 pub(super) const DISCONNECTED_ERROR: &str = "not connected";
@@ -76,6 +74,7 @@ pub(crate) struct Link {
     connection: Mutex<Option<Connection>>,
     /// The time at which the last connection ended.
     lost_at: Mutex<Option<Instant>>,
+    contact: Mutex<Contact>,
     sessions: AtomicU64,
     /// The time for which the peer refuses to vote after responding to a leader; `u32::MAX` until
     /// the peer has reported it.
@@ -93,7 +92,6 @@ struct Connection {
     outbox: Arc<Outbox>,
     calls: BTreeMap<u64, oneshot::Sender<Frame>>,
     streams: BTreeMap<u64, mpsc::Sender<Frame>>,
-    round_trips: VecDeque<Duration>,
 }
 
 /// A stream of AppendEntries requests on the connection to a peer.
@@ -236,6 +234,7 @@ impl Links {
                         advertised: Mutex::default(),
                         connection: Mutex::new(None),
                         lost_at: Mutex::default(),
+                        contact: Mutex::new(Contact::new()),
                         sessions: AtomicU64::new(RECEIPT_SESSION + 1),
                         promise_ms: AtomicU32::new(u32::MAX),
                         frames_max: self.frames_max,
@@ -276,11 +275,8 @@ impl Link {
         self.advertised.lock().expect("nothing panics under this lock")
     }
 
-    /// Returns the recent round-trip time; `None` until the connection has enough samples.
-    pub(super) fn round_trip(&self) -> Option<Duration> {
-        let guard = self.lock();
-        let samples = &guard.as_ref()?.round_trips;
-        samples.iter().min().copied().filter(|_| samples.len() == ROUND_TRIP_SAMPLES)
+    pub(super) fn contact(&self) -> std::sync::MutexGuard<'_, Contact> {
+        self.contact.lock().expect("nothing panics under this lock")
     }
 
     /// Returns how long entries have recently waited for this link; `None` while it is down.
@@ -288,14 +284,8 @@ impl Link {
         Some(self.lock().as_ref()?.outbox.wait())
     }
 
-    fn record_round_trip(&self, time: Duration) {
-        if let Some(connection) = self.lock().as_mut() {
-            connection.round_trips.truncate(ROUND_TRIP_SAMPLES - 1);
-            connection.round_trips.push_front(time);
-        }
-    }
-
     fn disconnect(&self) {
+        self.contact().on_disconnected();
         // Dropping the connection's state fails all requests and streams that are waiting on it.
         if let Some(connection) = self.lock().take() {
             connection.outbox.close();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_storage::id::NodeId;
 use tonic::transport::Channel;
 
-use super::{PeerChannel, RecipientCheck};
+use super::{LinkState, PeerChannel, RecipientCheck};
 use crate::node::RaftNode;
 
 impl RaftNode {
@@ -40,11 +40,22 @@ impl RaftNode {
         links.iter().filter_map(|link| Some((link.node, link.advertised().clone()?))).collect()
     }
 
+    /// Returns the state of the link to each peer.
+    #[must_use]
+    pub fn link_states(&self) -> Vec<LinkState> {
+        self.0.links.all().iter().map(|link| link.contact().state(link.node)).collect()
+    }
+
     /// Recent round-trip times to the connected peers.
     #[must_use]
     pub fn measured_round_trips(&self) -> Vec<(NodeId, Duration)> {
-        let links = self.0.links.all();
-        links.iter().filter_map(|link| Some((link.node, link.round_trip()?))).collect()
+        self.link_states().iter().filter_map(|link| Some((link.node, link.round_trip?))).collect()
+    }
+
+    /// Returns the total bytes of clients' entries that were sent after waiting for a link.
+    #[must_use]
+    pub fn delayed_bytes(&self) -> u64 {
+        self.0.links.load.delayed_bytes()
     }
 
     /// Returns how late this node's timers have recently run, which shows a lack of CPU time.
@@ -57,6 +68,12 @@ impl RaftNode {
     #[must_use]
     pub fn sync_delay(&self) -> Duration {
         self.0.syncs.delay()
+    }
+
+    /// Returns how long the last disk syncs took, and the time since the last one.
+    #[must_use]
+    pub fn last_syncs(&self) -> (Duration, Duration) {
+        self.0.syncs.last()
     }
 
     /// Returns how long entries have recently waited for the link to each connected peer.
@@ -83,6 +100,12 @@ impl RaftNode {
     #[must_use]
     pub fn round_trip_limit(&self) -> Duration {
         Duration::from_millis(self.0.options.round_trip_limit_ms())
+    }
+
+    /// Returns how long a leader accepts writes after it sent a message that a quorum answered.
+    #[must_use]
+    pub fn write_lease(&self) -> Duration {
+        Duration::from_millis(self.0.options.election_timeout_ms_max)
     }
 
     /// Returns a timeout that allows for `count` network round trips, each of

@@ -192,8 +192,9 @@ impl ClusterDescription {
         self.shards.iter().any(|one| one.shard == shard && one.is_halted())
     }
 
-    /// Whether every shard is known to have a leader and to be fully replicated, only routine moves
-    /// are running, no record batch is lost, and all nodes accept the tokens of the same issuers.
+    /// Whether every shard is known to commit writes and to be fully replicated, all links work,
+    /// only routine moves are running, no record batch is lost, and all nodes accept the tokens of
+    /// the same issuers.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         let mut kinds = self.problems.iter().map(|problem| problem.kind);
@@ -207,6 +208,8 @@ impl ClusterDescription {
                     kind,
                     ProblemKind::StaleCatalog
                         | ProblemKind::NoResponse
+                        | ProblemKind::LinkDown
+                        | ProblemKind::LeaseTooShort
                         | ProblemKind::BatchLost
                         | ProblemKind::IssuerKeysMissing
                 )

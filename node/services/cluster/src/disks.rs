@@ -1,4 +1,4 @@
-//! Transfers leaderships away from nodes with low disk space, to nodes that have space.
+//! Tells the other nodes promptly when this node's disk is low on space or has stalled.
 //!
 //! At each periodic check, a node that is low on disk space tells the other nodes, and they reply
 //! with their own disk state. While all nodes have space, nothing is sent.
@@ -13,12 +13,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_proto::node::DiskState;
-use kontiki_raft::{Shard, Status};
-use kontiki_storage::id::{NodeId, ReplicaId};
+use kontiki_raft::Shard;
+use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
 use super::Cluster;
-use super::leader::{CAUGHT_UP_LAG_MAX, lag};
 
 /// A peer's report of its disk state expires after this many disk check intervals.
 const VALID_ROUNDS: u32 = 5;
@@ -99,8 +98,14 @@ impl Cluster {
         self.has_low_disk(node) == Some(true)
     }
 
-    /// Runs one disk space check. If space is low, tells the peers and hands off this node's
-    /// leaderships. Also stops writes to shards where too few replicas have space for a quorum.
+    /// Whether a node is low on disk space. While this node is, so is any that has not replied yet,
+    /// because disks that hold the same data fill up together.
+    pub(super) fn may_be_low(&self, node: NodeId) -> bool {
+        self.has_low_disk(node).unwrap_or_else(|| self.0.raft.watch_disk().borrow().low)
+    }
+
+    /// Runs one disk space check. If space is low, tells the peers. Also stops writes to shards
+    /// where too few replicas have space for a quorum.
     pub(super) async fn check_disks(&self) {
         let own = self.own_disk_state();
         if own.low || self.0.disks.reported_low.load(Ordering::Relaxed) {
@@ -108,9 +113,6 @@ impl Cluster {
             self.0.disks.reported_low.store(own.low, Ordering::Relaxed);
         }
         for shard in self.0.raft.shards().iter().filter(|shard| shard.role().leads) {
-            if own.low {
-                self.transfer_to_space(shard).await;
-            }
             shard.set_full_followers(self.blocking_followers(shard));
         }
     }
@@ -138,27 +140,6 @@ impl Cluster {
         responsive
     }
 
-    /// Transfers the leadership of a shard to a node that has space, if there is one.
-    async fn transfer_to_space(&self, shard: &Shard) {
-        let status = shard.status();
-        let has_space = |replica: &ReplicaId| {
-            let node = replica.node();
-            self.has_low_disk(node) == Some(false)
-                && !self.is_known_stalled(node)
-                && !self.has_halted(&status, *replica)
-                && self.0.raft.reachable(node)
-                && self.is_caught_up(shard, &status, *replica)
-        };
-        let Some(to) = transfer_target(&status, has_space) else { return };
-        match shard.transfer_leader(to).await {
-            Ok(()) => tracing::info!(shard = %shard.id(), to = %to.node(),
-                "transferring leadership because of low disk space"),
-            Err(error) => {
-                tracing::debug!(shard = %shard.id(), %error, "leadership transfer failed")
-            }
-        }
-    }
-
     /// Returns the number of voters with low disk space if the others are too few for a quorum,
     /// otherwise 0.
     fn blocking_followers(&self, shard: &Shard) -> u32 {
@@ -169,60 +150,5 @@ impl Cluster {
         let low = voters.iter().filter(|voter| self.is_known_low(voter.node())).count();
         let quorum = voters.len() / 2 + 1;
         if voters.len() - low >= quorum { 0 } else { u32::try_from(low).unwrap_or(u32::MAX) }
-    }
-}
-
-/// Picks a new leader among the voters that have disk space and are nearly caught up. The choice
-/// depends on the shard id, to spread leaderships over the nodes.
-fn transfer_target(status: &Status, has_space: impl Fn(&ReplicaId) -> bool) -> Option<ReplicaId> {
-    let others = status.voters.iter().copied().filter(|replica| *replica != status.replica);
-    let eligible: Vec<ReplicaId> = others
-        .filter(|replica| lag(status, *replica) <= CAUGHT_UP_LAG_MAX && has_space(replica))
-        .collect();
-    let number = usize::try_from(status.shard.0).unwrap_or(0);
-    eligible.get(number.checked_rem(eligible.len())?).copied()
-}
-
-#[cfg(test)]
-mod tests {
-    use kontiki_storage::id::{LogIndex, ShardId};
-
-    use super::*;
-
-    fn replica(node: u32) -> ReplicaId {
-        ReplicaId::new(NodeId(node), 1)
-    }
-
-    /// Returns the Raft status of a shard that node 1 leads and in which node 4 lags far behind.
-    fn status(shard: u32) -> Status {
-        Status {
-            shard: ShardId(shard),
-            replica: replica(1),
-            leader: Some(replica(1)),
-            term: 1,
-            ready: true,
-            has_quorum: true,
-            last: LogIndex(5_000),
-            applied: LogIndex(5_000),
-            voters: (1..=4).map(replica).collect(),
-            learners: Vec::new(),
-            matched: vec![
-                (replica(2), LogIndex(5_000)),
-                (replica(3), LogIndex(4_900)),
-                (replica(4), LogIndex(10)),
-            ],
-            failed: false,
-        }
-    }
-
-    #[test]
-    fn shards_are_spread_over_nodes_that_have_space_and_keep_up() {
-        let targets = |has_space: fn(&ReplicaId) -> bool| -> Vec<Option<u32>> {
-            let target = |shard| transfer_target(&status(shard), has_space);
-            (0..3).map(|shard| target(shard).map(|to| to.node().0)).collect()
-        };
-        assert_eq!(targets(|_| true), [Some(2), Some(3), Some(2)]);
-        assert_eq!(targets(|replica| replica.node().0 != 2), [Some(3); 3]);
-        assert_eq!(targets(|_| false), [None; 3], "nothing moves when all disks are full");
     }
 }

@@ -10,6 +10,7 @@
 //! * `access`: the problems of token issuers and restored users
 //! * `halted`: the problems of replicas that have halted after a panic
 //! * `damage`: the problems of damaged record batches
+//! * `fitness`: the problems of slow and isolated nodes, and of links
 //! * `grace`: a running grace period, and one that low disk space has ended
 //! * `membership`: the problem of a node that has not joined
 //! * `overload`: the resources of which nodes are short
@@ -21,6 +22,7 @@
 
 mod access;
 mod damage;
+mod fitness;
 mod grace;
 mod halted;
 mod leaders;
@@ -187,6 +189,7 @@ impl Cluster {
         // task ends when `tasks` is dropped.
         let mut tasks = Tasks::<()>::default();
         tasks.spawn("disk stall reports", Box::pin(self.clone().report_stalls()));
+        tasks.spawn("fitness", Box::pin(self.clone().watch_fitness()));
         tasks.spawn("replica sizes", Box::pin(self.clone().measure_replicas()));
         let checks = async {
             let mut disk = self.0.raft.watch_disk();
@@ -220,7 +223,7 @@ impl Cluster {
         late.retain(|node| self.0.raft.reachable(*node));
         let is_current = self.0.shards.catalog.is_current();
         let health = &self.0.health;
-        let issuers = health.issuers();
+        let (issuers, demotions) = (health.issuers(), self.demotions());
         let mut checks = health.checks.lock().expect("nothing panics under this lock");
         let CheckState { readiness, problem_log } = &mut *checks;
         let (description, ready) = self.with_catalog(|catalog| {
@@ -233,6 +236,9 @@ impl Cluster {
             let starting: Vec<_> =
                 seen.shards.extract_if(.., |shard| catalog.is_starting(shard.shard)).collect();
             seen.problems = problems::find_problems(&seen, newest, &late);
+            fitness::add_problems(&mut seen, &view.reports, demotions);
+            let lease = self.0.raft.write_lease();
+            seen.problems.extend(fitness::lease_too_short(&seen, &view.reports, lease));
             seen.problems.extend(overload::problems(&view.reports));
             seen.problems.extend(problems::starting_shards(&starting));
             seen.problems.extend(slow.into_iter().chain(restore::unfinished(catalog)));

@@ -1,15 +1,14 @@
 //! Work done by the leader of a Raft group: gives the group the members that the catalog assigns to
-//! it, and hands leadership to the preferred node.
+//! it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kontiki_raft::{ControlError, Shard, Status};
-use kontiki_shards::boxed;
-use kontiki_state::catalog::{Catalog, Command, NodeState, Placement, PlacementVersion, plan};
+use kontiki_state::catalog::{Catalog, Command, NodeState, Placement, PlacementVersion};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
-use super::{Cluster, is_follower, peers};
+use super::{Cluster, is_follower};
 
 /// How long a membership change waits for a new replica to catch up before it starts over.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
@@ -167,7 +166,7 @@ impl Cluster {
                 shard.change_voters(wanted.clone(), retain).await.map_err(text)?;
             }
             if !wanted.contains(&shard.replica())
-                && let Some(to) = self.successor(&shard.status(), &wanted)
+                && let Some(to) = self.successor(&shard.status(), |it| wanted.contains(&it))
             {
                 // Best effort: if the transfer fails, the Raft group elects a leader by itself.
                 let _ = shard.transfer_leader(to).await;
@@ -270,90 +269,9 @@ impl Cluster {
         self.propose(command).await.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    /// Transfers leaderships to their preferred nodes, once those nodes have been reachable for
-    /// `leader_return_ms`.
-    pub(super) async fn check_leaders(&self, peers: &peers::PeerTracker) {
-        let preferred = self.with_catalog(plan::leader_preferences);
-        let mut moved = 0;
-        for shard in self.0.raft.shards() {
-            let Some(to) = preferred.get(&shard.id()).copied() else { continue };
-            let status = shard.status();
-            let stays =
-                !status.ready || to == self.0.node || status.failed || self.is_known_low(to);
-            let settled = peers.led_for(shard.id(), self.0.options.leader_keep_ms)
-                && peers.reachable_for(to, self.0.options.leader_return_ms);
-            if stays || !settled || self.is_busier(to) {
-                continue;
-            }
-            let Some(replica) = status.voters.iter().copied().find(|r| r.node() == to) else {
-                continue;
-            };
-            if !self.is_caught_up(&shard, &status, replica) || self.has_halted(&status, replica) {
-                continue;
-            }
-            match shard.transfer_leader(replica).await {
-                Ok(()) => tracing::info!(shard = %shard.id(), %to, "transferring leadership"),
-                Err(error) => {
-                    tracing::debug!(shard = %shard.id(), %error, "leadership transfer failed")
-                }
-            }
-            moved += 1;
-            if moved == self.0.options.leader_moves_max {
-                return;
-            }
-        }
-    }
-
-    /// Waits briefly until the target of a leadership transfer has caught up, because writes pause
-    /// until it has all entries. Returns false if this replica leads and that voter still lags.
-    pub(super) async fn wait_for_successor(&self, shard: &Shard, to: ReplicaId) -> bool {
-        let deadline = tokio::time::Instant::now() + self.0.options.call_timeout() / 2;
-        loop {
-            let status = shard.status();
-            let is_follower = shard.role().leads && status.voters.contains(&to);
-            if !is_follower || self.is_caught_up(shard, &status, to) {
-                return true;
-            }
-            if tokio::time::Instant::now() >= deadline {
-                return false;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-
-    /// Picks the next leader from `among`: the most up-to-date replica, skipping halted ones and
-    /// nodes whose disk is known to hang.
-    fn successor(&self, status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
-        let eligible =
-            among.iter().copied().filter(|replica| !self.is_known_stalled(replica.node()));
-        closest(status, &eligible.filter(|replica| !self.has_halted(status, *replica)).collect())
-    }
-
     /// Whether another replica of a shard is known to have halted. It may still seem caught up.
     pub(super) fn has_halted(&self, own: &Status, replica: ReplicaId) -> bool {
         self.0.shards.router.has_halted(own.shard, replica)
-    }
-
-    /// Transfers all leaderships of this node to other nodes. Called before shutdown.
-    #[boxed]
-    pub async fn transfer_leaderships(&self) {
-        for shard in self.0.raft.shards() {
-            let status = shard.status();
-            if !shard.role().leads {
-                continue;
-            }
-            let others: BTreeSet<ReplicaId> =
-                status.voters.iter().copied().filter(|r| *r != shard.replica()).collect();
-            let reachable: BTreeSet<ReplicaId> =
-                others.into_iter().filter(|r| self.0.raft.reachable(r.node())).collect();
-            if let Some(to) = self.successor(&status, &reachable)
-                && shard.transfer_leader(to).await.is_ok()
-            {
-                let mut role = shard.watch();
-                let handed = role.wait_for(|role| !role.leads);
-                let _ = tokio::time::timeout(Duration::from_millis(500), handed).await;
-            }
-        }
     }
 }
 
@@ -362,9 +280,4 @@ impl Cluster {
 pub(super) fn lag(status: &Status, replica: ReplicaId) -> u64 {
     let matched = status.matched.iter().find(|(id, at)| *id == replica && at.0 > 0);
     matched.map_or(u64::MAX, |(_, at)| status.last.0.saturating_sub(at.0))
-}
-
-fn closest(status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
-    let others = among.iter().copied().filter(|replica| *replica != status.replica);
-    others.filter(|replica| status.voters.contains(replica)).min_by_key(|r| lag(status, *r))
 }

@@ -10,9 +10,11 @@
 //! * `admission`: prevents a second cluster, and duplicate node ids
 //! * `replicas`: creates and drops the node's replicas
 //! * `leader`: changes the Raft groups that the node leads
+//! * `fitness`: judges how well the node can lead and serve
+//! * `leadership`: moves leaderships
 //! * `autopilot`: starts replica moves, on the catalog's leader
 //! * `lag`: decides whether a follower has caught up
-//! * `disks`: reacts to low disk space
+//! * `disks`: reports low disk space and stalls
 //! * `admin`: operator commands
 //! * `add_shards`: adds shards to a running cluster
 //! * [`backup`]: copies of all shards, and their restore
@@ -30,11 +32,13 @@ pub mod backup;
 mod bootstrap;
 mod describe;
 mod disks;
+mod fitness;
 mod format;
 mod health;
 mod identity;
 mod lag;
 mod leader;
+mod leadership;
 mod member_state;
 mod peers;
 mod replicas;
@@ -81,8 +85,8 @@ pub struct Options {
     pub check_ms: u64,
     /// Timeout of a control request to another node. At least 100; default 3,000.
     pub call_timeout_ms: u64,
-    /// Time for which a node must have been reachable before leaderships are transferred back to
-    /// it. Default 10,000.
+    /// Time for which a node must have been reachable and fit before leaderships are transferred
+    /// back to it. A slow node is fit again after the same time without delays. Default 10,000.
     pub leader_return_ms: u64,
     /// Minimum time for which a node leads a shard before it transfers the leadership back to the
     /// preferred node, so that a manual transfer is not undone at once. Default 60,000.
@@ -222,6 +226,7 @@ struct Inner {
     /// Since when the catalog's leader has not listed this node's catalog replica as a member.
     unlisted_since: Mutex<Option<Instant>>,
     disks: disks::Disks,
+    judgment: fitness::Judgment,
     applied: lag::AppliedHistory,
     autopilot: autopilot::Autopilot,
     health: health::Health,
@@ -261,6 +266,7 @@ impl Cluster {
             resuming: Mutex::default(),
             unlisted_since: Mutex::default(),
             disks: disks::Disks::default(),
+            judgment: fitness::Judgment::default(),
             applied: lag::AppliedHistory::default(),
             autopilot: autopilot::Autopilot::default(),
             health: health::Health::new(node),
@@ -347,14 +353,11 @@ impl Cluster {
         self.check_catalog_replica().await;
         Box::pin(self.check_suspended()).await;
         self.check_replicas().await;
-        // Treat a node with a stalled disk as unreachable. After it recovers, it then waits as long
-        // as a restarted node before it leads shards again.
-        let mut nodes = self.known_nodes();
-        nodes.retain(|node, _| !self.is_known_stalled(*node));
-        peers.update(&self.0.raft, &nodes);
+        let nodes = self.known_nodes().into_keys();
+        peers.update(&self.0.raft, nodes.filter(|node| self.rank(*node) == fitness::Rank::Fit));
         self.check_groups();
         self.check_disks().await;
-        self.check_leaders(peers).await;
+        self.return_leaderships(peers).await;
         self.announce().await;
     }
 

@@ -12,10 +12,10 @@ use tonic::{Request, Status};
 
 use super::Cluster;
 
-/// Tracks how long each peer has been reachable, and how long this node has led each shard.
+/// Tracks how long each peer has been fit to lead, and how long this node has led each shard.
 #[derive(Default)]
 pub(super) struct PeerTracker {
-    up: BTreeMap<NodeId, Instant>,
+    fit: BTreeMap<NodeId, Instant>,
     led: BTreeMap<ShardId, (u64, Instant)>,
     /// Nodes that are dialed at an address other than the one in the catalog.
     moved: BTreeSet<NodeId>,
@@ -49,13 +49,9 @@ impl PeerTracker {
         }
     }
 
-    pub(super) fn update(&mut self, raft: &RaftNode, nodes: &BTreeMap<NodeId, String>) {
-        let up = |node: &NodeId| raft.reachable(*node);
-        self.up.retain(|node, _| nodes.contains_key(node) && up(node));
-        for node in nodes.keys().filter(|node| up(node)) {
-            self.up.entry(*node).or_insert_with(Instant::now);
-        }
+    pub(super) fn update(&mut self, raft: &RaftNode, fit: impl Iterator<Item = NodeId>) {
         let now = Instant::now();
+        self.fit = fit.map(|node| (node, self.fit.get(&node).copied().unwrap_or(now))).collect();
         let before = std::mem::take(&mut self.led);
         for shard in raft.shards() {
             let role = shard.role();
@@ -73,9 +69,9 @@ impl PeerTracker {
         since.is_some_and(|(_, since)| since.elapsed().as_millis() >= u128::from(ms))
     }
 
-    /// Whether a node has been reachable for at least `ms` milliseconds.
-    pub(super) fn reachable_for(&self, node: NodeId, ms: u64) -> bool {
-        self.up.get(&node).is_some_and(|since| since.elapsed().as_millis() >= u128::from(ms))
+    /// Whether a node has been fit to lead for at least `ms` milliseconds.
+    pub(super) fn fit_for(&self, node: NodeId, ms: u64) -> bool {
+        self.fit.get(&node).is_some_and(|since| since.elapsed().as_millis() >= u128::from(ms))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Opens the control connection and the data connection to a peer, and reopens both if one fails.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use super::{Connection, Link, Links};
+use super::{Connection, DISCONNECTED_ERROR, Link, Links};
 use crate::clocks::POLL_INTERVAL;
 use crate::host::LOOKUP_TIMEOUT;
 use crate::link::outbox::Outbox;
@@ -106,8 +106,8 @@ async fn connect(
         outbox: Arc::clone(&outbox),
         calls: BTreeMap::new(),
         streams: BTreeMap::new(),
-        round_trips: VecDeque::new(),
     });
+    link.contact().on_connected();
     tracing::info!(peer = %link.node, address, "peer connection established");
     Ok((control, data, outbox))
 }
@@ -165,8 +165,10 @@ async fn poll_until_stalled(links: &Links, link: &Link, outbox: &Outbox) {
         // The oldest release responds with an error.
         let response = link.call(Frame { kind, from, ..Frame::default() }).await;
         links.load.record_control(sent_at.elapsed());
+        if !response.as_ref().is_err_and(|error| error.reason == DISCONNECTED_ERROR) {
+            link.contact().on_response(sent_at.elapsed());
+        }
         if let Ok(Frame { clock: Some(clock), .. }) = response {
-            link.record_round_trip(sent_at.elapsed());
             links.clocks.record_reading(link.node, sent_at, clock);
         }
         if outbox.tick() >= polls_max && !mutant::is(Mutant::LeadWithoutReplication) {

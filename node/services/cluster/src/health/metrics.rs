@@ -9,7 +9,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use kontiki_state::catalog::NodeState;
 
-use super::Resource;
+use super::{ProblemKind, Resource};
 use crate::Cluster;
 use crate::describe::ShardDescription;
 
@@ -59,6 +59,22 @@ impl HealthMetrics {
             let is_short = u64::from(description.is_short(description.observer, resource));
             let labels = [("resource", resource.name())];
             ConstGauge::new(is_short).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+
+    fn encode_fitness(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
+        let help = "1 if this node cannot do its work, by health problem: slow_node, link_down, isolated or \
+                    lease_too_short";
+        let mut family = encoder.encode_descriptor("node_unfit", help, None, MetricType::Gauge)?;
+        let description = self.0.latest();
+        use ProblemKind::{Isolated, LeaseTooShort, LinkDown, SlowNode};
+        for kind in [SlowNode, LinkDown, Isolated, LeaseTooShort] {
+            let mut problems = description.problems.iter();
+            let has =
+                problems.any(|it| it.kind == kind && it.nodes.contains(&description.observer));
+            let labels = [("problem", kind.name())];
+            ConstGauge::new(u64::from(has)).encode(family.encode_family(&labels)?)?;
         }
         Ok(())
     }
@@ -172,6 +188,7 @@ impl Collector for HealthMetrics {
             let labels = [("node", node.0)];
             ConstGauge::new(time.as_secs_f64()).encode(family.encode_family(&labels)?)?;
         }
+        self.encode_fitness(&mut encoder)?;
         self.encode_grace(&mut encoder)?;
         self.encode_shortages(&mut encoder)
     }

@@ -93,6 +93,9 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::Opening
         | ProblemKind::Behind
         | ProblemKind::StaleCatalog
+        | ProblemKind::Isolated
+        | ProblemKind::LinkDown
+        | ProblemKind::SlowNode
         | ProblemKind::SlowLink
         | ProblemKind::Overloaded(_)
         | ProblemKind::NotEncrypted
@@ -102,6 +105,7 @@ fn key(problem: &Problem) -> ProblemKey {
         // These problems are identified by their kind alone, because the set of affected shards may
         // change constantly.
         ProblemKind::NoLeader
+        | ProblemKind::LeaseTooShort
         | ProblemKind::BatchLost
         | ProblemKind::BatchDamaged
         | ProblemKind::Fenced

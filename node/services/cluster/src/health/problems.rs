@@ -37,10 +37,14 @@ pub enum ProblemKind {
     NotJoined,
     /// A shard has no quorum, because its replicas have halted after a panic.
     ShardHalted,
+    /// The reporting node is cut off from the others, and sends its clients to them.
+    Isolated,
     /// Shards have no quorum, and cannot commit.
     NoQuorum,
     /// Shards have a quorum but no leader.
     NoLeader,
+    /// Shards cannot commit, because round trips take longer than their leaders' leases.
+    LeaseTooShort,
     /// No replica has an intact copy of a record batch.
     BatchLost,
     /// A restore has begun, and is not finished.
@@ -49,6 +53,8 @@ pub enum ProblemKind {
     Fenced,
     /// A node is unreachable.
     NodeUnreachable,
+    /// Two running nodes cannot reach each other.
+    LinkDown,
     /// A connected node has not responded to a request for its current status.
     NoResponse,
     /// A node's disk syncs take longer than `raft.sync_stall_ms`.
@@ -71,6 +77,8 @@ pub enum ProblemKind {
     Behind,
     /// The reporting node's copy of the catalog may lack shards and nodes.
     StaleCatalog,
+    /// A node gives up its leaderships, because it is much slower than most nodes.
+    SlowNode,
     /// The round-trip time to a node is too long for the configured timeouts.
     SlowLink,
     /// Shards have fewer replicas than the replication factor, although there are active nodes to
@@ -113,12 +121,15 @@ impl ProblemKind {
         match self {
             Self::NotJoined => "not_joined",
             Self::ShardHalted => "shard_halted",
+            Self::Isolated => "isolated",
             Self::NoQuorum => "no_quorum",
             Self::NoLeader => "no_leader",
+            Self::LeaseTooShort => "lease_too_short",
             Self::BatchLost => "batch_lost",
             Self::Restoring => "restoring",
             Self::Fenced => "fenced",
             Self::NodeUnreachable => "node_unreachable",
+            Self::LinkDown => "link_down",
             Self::NoResponse => "no_response",
             Self::DiskStalled => "disk_stalled",
             Self::ReplicaHalted => "replica_halted",
@@ -130,6 +141,7 @@ impl ProblemKind {
             Self::Opening => "opening",
             Self::Behind => "behind",
             Self::StaleCatalog => "stale_catalog",
+            Self::SlowNode => "slow_node",
             Self::SlowLink => "slow_link",
             Self::TooFewReplicas => "too_few_replicas",
             Self::MoveBlocked => "move_blocked",
@@ -157,11 +169,14 @@ impl ProblemKind {
         match self {
             Self::NotJoined
             | Self::ShardHalted
+            | Self::Isolated
             | Self::NoQuorum
+            | Self::LeaseTooShort
             | Self::NoLeader
             | Self::BatchLost
             | Self::Restoring => Severity::Critical,
             Self::NodeUnreachable
+            | Self::LinkDown
             | Self::NoResponse
             | Self::Fenced
             | Self::DiskStalled
@@ -174,6 +189,7 @@ impl ProblemKind {
             | Self::Opening
             | Self::Behind
             | Self::StaleCatalog
+            | Self::SlowNode
             | Self::SlowLink
             | Self::TooFewReplicas
             | Self::MoveBlocked

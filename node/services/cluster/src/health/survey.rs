@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_proto::node::status_response::{self, shard::Role};
-use kontiki_proto::node::{StatusRequest, StatusResponse};
+use kontiki_proto::node::{Fitness, StatusRequest, StatusResponse};
 use kontiki_raft::{CopyProgress, Shard};
 use kontiki_state::catalog::{DiskId, NodeState};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
@@ -37,6 +37,15 @@ pub(crate) struct Survey {
     unreachable: Mutex<BTreeMap<NodeId, i64>>,
     /// The disk id that this node had when a peer reported it as removed.
     removed: Mutex<Option<DiskId>>,
+}
+
+impl Survey {
+    /// Returns the fitness in each cached report, with the time of the report's request.
+    pub(crate) fn fitness_reports(&self) -> Vec<(NodeId, (Instant, Fitness))> {
+        let reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let fitness = |report: &StatusResponse| report.fitness.clone().unwrap_or_default();
+        reports.iter().map(|(node, (at, report))| (*node, (*at, fitness(report)))).collect()
+    }
 }
 
 /// The status of every node in the cluster, as seen by this node.
@@ -231,6 +240,7 @@ impl Cluster {
             unreachable_nodes: unreachable.map(|node| node.0).collect(),
             waiting_moves,
             shortages,
+            fitness: Some(self.fitness_report()),
             keyless_issuers: self.0.health.issuers().1,
         }
     }

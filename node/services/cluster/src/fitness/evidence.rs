@@ -1,0 +1,158 @@
+//! Compares this node's measurements with those of the other nodes, without I/O or a clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kontiki_proto::node::Fitness;
+use kontiki_proto::node::fitness::{Link, Slowness};
+
+/// An older report no longer describes its node.
+pub(super) const REPORT_TTL_MS: u64 = 10_000;
+/// A link that has been silent for this long does not work.
+const SILENCE_MAX_MS: u64 = 3_000;
+/// When a node fails, its last responses to two others are at most this far apart.
+const POLL_MARGIN_MS: u64 = 1_500;
+/// A delay is slow if it exceeds this multiple of the usual one by [`SLOW_MARGIN_MS`].
+const SLOW_FACTOR: u64 = 3;
+const SLOW_MARGIN_MS: u64 = 50;
+
+/// The measurements from which a node judges itself.
+pub(super) struct Evidence<'a> {
+    pub(super) node: u32,
+    pub(super) members: BTreeSet<u32>,
+    pub(super) own: &'a Fitness,
+    /// The last report of each other member, with its age in milliseconds.
+    pub(super) peers: BTreeMap<u32, (u64, &'a Fitness)>,
+    /// The setting `raft.round_trip_ms_max`. A distance that the operator expects is no fault.
+    pub(super) round_trip_max_ms: u64,
+}
+
+fn link_to(report: &Fitness, node: u32) -> Option<&Link> {
+    report.links.iter().find(|link| link.node == node)
+}
+
+fn is_silent(link: &Link) -> bool {
+    link.silence_ms >= SILENCE_MAX_MS
+}
+
+fn is_slow(delay_ms: u64, usual_ms: u64) -> bool {
+    delay_ms > usual_ms.saturating_mul(SLOW_FACTOR).saturating_add(SLOW_MARGIN_MS)
+}
+
+impl Evidence<'_> {
+    fn recent(&self) -> impl Iterator<Item = (u32, u64, &Fitness)> {
+        let recent = self.peers.iter().filter(|(_, (age_ms, _))| *age_ms < REPORT_TTL_MS);
+        recent.map(|(node, (age_ms, report))| (*node, *age_ms, *report))
+    }
+
+    /// Returns a report's links to members. Removed nodes stay connected for a while.
+    fn links<'r>(&self, report: &'r Fitness) -> impl Iterator<Item = &'r Link> {
+        report.links.iter().filter(|link| self.members.contains(&link.node))
+    }
+
+    fn is_majority(&self, nodes: usize) -> bool {
+        nodes * 2 > self.members.len()
+    }
+
+    /// Returns for how long a peer has reported that it gets no response from `to`.
+    fn reported_silence_ms(&self, from: u32, to: u32) -> Option<u64> {
+        let (_, age_ms, report) = self.recent().find(|(node, ..)| *node == from)?;
+        Some(link_to(report, to).filter(|it| is_silent(it))?.silence_ms + age_ms)
+    }
+
+    /// Returns for how long one of this node's links has failed in either direction.
+    fn outage_ms(&self, link: &Link) -> Option<u64> {
+        // On a new connection, the peer's report may predate the repair.
+        let inbound = link.round_trip_ms.and(self.reported_silence_ms(link.node, self.node));
+        inbound.max(is_silent(link).then_some(link.silence_ms))
+    }
+
+    /// Whether this node and those to which it has working links are no majority.
+    pub(super) fn is_in_minority(&self) -> bool {
+        let failed = self.links(self.own).filter(|link| self.outage_ms(link).is_some()).count();
+        failed > 0 && !self.is_majority(self.members.len() - failed)
+    }
+
+    /// Returns the nodes to which this node has no working link, although a majority has one.
+    pub(super) fn cut_nodes(&self) -> Vec<u32> {
+        let is_cut = |link: &&Link| {
+            self.outage_ms(link).is_some_and(|outage_ms| {
+                let reaching = self.recent().filter(|it| self.reaches(*it, link.node, outage_ms));
+                self.is_majority(reaching.count() + 1)
+            })
+        };
+        self.links(self.own).filter(is_cut).map(|link| link.node).collect()
+    }
+
+    /// Whether a peer has had a good link to `target` since this node's link to it has failed.
+    fn reaches(&self, peer: (u32, u64, &Fitness), target: u32, outage_ms: u64) -> bool {
+        let (node, age_ms, report) = peer;
+        let Some(link) = link_to(report, target) else { return false };
+        let margin_ms = POLL_MARGIN_MS + 2 * self.round_trip_max_ms;
+        let usual_ms = link_to(self.own, node).map_or(0, |it| it.delay_ms);
+        link.round_trip_ms.is_some()
+            && link.silence_ms + age_ms + margin_ms < outage_ms
+            && !is_silent(link)
+            // All links of a lossy node fail in turn, which must not demote its peers in turn.
+            && !is_slow(link.delay_ms, usual_ms.max(self.round_trip_max_ms))
+            && self.reported_silence_ms(target, node).is_none()
+    }
+
+    /// Whether the other nodes probably have a quorum: in the last report from any of them, they
+    /// were a connected majority, and they have not closed their connections since.
+    pub(super) fn others_have_quorum(&self) -> bool {
+        let newest = self.peers.iter().min_by_key(|(_, (age_ms, _))| *age_ms);
+        let Some((sender, (_, report))) = newest else { return false };
+        let connected = self.links(report).filter(|link| !is_silent(link)).map(|link| link.node);
+        let may_run = |node: &u32| link_to(self.own, *node).is_some_and(|link| !link.closed);
+        self.is_majority(connected.chain([*sender]).filter(may_run).count())
+    }
+
+    /// Compares the duration of this node's syncs with that of the others.
+    pub(super) fn slow_disk(&self, cpu_ms: u64, was_slow: bool) -> Option<Slowness> {
+        // An earlier release reports no links, and no syncs either.
+        let sync_ms = |report: &Fitness| report.links.first().map(|_| report.sync_ms);
+        let slowness = self.compare(sync_ms, cpu_ms, was_slow)?;
+        Some(Slowness { disk: true, ..slowness })
+    }
+
+    /// Compares the time in which a majority responds to this node with that of the others.
+    pub(super) fn slow_network(&self, cpu_ms: u64, was_slow: bool) -> Option<Slowness> {
+        let majority_ms = |report: &Fitness| {
+            let mut delays = Vec::from_iter(self.links(report).map(|link| link.delay_ms));
+            delays.sort_unstable();
+            let delay_ms = delays.get((self.members.len() / 2).checked_sub(1)?)?;
+            Some(self.round_trip_max_ms.max(*delay_ms))
+        };
+        self.compare(majority_ms, cpu_ms, was_slow)
+    }
+
+    /// Returns the slowness if a majority of the nodes measure a much shorter delay than this one.
+    fn compare(
+        &self,
+        measure: impl Fn(&Fitness) -> Option<u64>,
+        cpu_ms: u64,
+        was_slow: bool,
+    ) -> Option<Slowness> {
+        let mut others = Vec::from_iter(self.recent().filter_map(|(.., report)| measure(report)));
+        others.sort_unstable();
+        let (delay_ms, usual_ms) = (measure(self.own)?, *others.get(self.members.len() / 2)?);
+        // A lack of CPU time lengthens all waits. A slow node must improve clearly to recover.
+        let weighted_ms = delay_ms.saturating_sub(2 * cpu_ms) * if was_slow { 3 } else { 2 } / 2;
+        is_slow(weighted_ms, usual_ms).then(|| Slowness {
+            delay_ms,
+            usual_ms,
+            ..Slowness::default()
+        })
+    }
+
+    /// Returns the slow nodes that are demoted: at most a minority, the earliest ones first.
+    pub(super) fn slow_nodes(&self, own: Option<Slowness>) -> Vec<u32> {
+        let all = self.recent().map(|(node, _, it)| (node, it.slowness)).chain([(self.node, own)]);
+        let slow = BTreeSet::from_iter(all.filter_map(|(node, it)| Some((it?.since_ms, node))));
+        let minority = self.members.len().saturating_sub(1) / 2;
+        slow.into_iter().take(minority).map(|(_, node)| node).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

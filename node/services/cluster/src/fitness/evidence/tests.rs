@@ -1,0 +1,173 @@
+use super::*;
+
+/// The reports of nodes 1 to N, which start healthy.
+struct Nodes(BTreeMap<u32, (u64, Fitness)>);
+
+impl Nodes {
+    fn new(count: u32) -> Self {
+        let link = |node| Link {
+            node,
+            silence_ms: 500,
+            round_trip_ms: Some(1),
+            delay_ms: 1,
+            closed: false,
+        };
+        let report = |own| {
+            let links = (1..=count).filter(|node| *node != own).map(link).collect();
+            (own, (500, Fitness { links, sync_ms: 5, ..Fitness::default() }))
+        };
+        Self((1..=count).map(report).collect())
+    }
+
+    fn report(&mut self, node: u32) -> &mut Fitness {
+        &mut self.0.get_mut(&node).unwrap().1
+    }
+
+    fn link(&mut self, from: u32, to: u32) -> &mut Link {
+        self.report(from).links.iter_mut().find(|link| link.node == to).unwrap()
+    }
+
+    fn silence(&mut self, from: u32, to: u32, silence_ms: u64) {
+        (self.link(from, to).silence_ms, self.link(from, to).round_trip_ms) = (silence_ms, None);
+    }
+
+    fn cut(&mut self, one: u32, other: u32) {
+        self.silence(one, other, 6_000);
+        self.silence(other, one, 6_000);
+    }
+
+    fn delay(&mut self, one: u32, other: u32, delay_ms: u64) {
+        (self.link(one, other).delay_ms, self.link(other, one).delay_ms) = (delay_ms, delay_ms);
+    }
+
+    fn seen_by(&self, node: u32) -> Evidence<'_> {
+        let others = self.0.iter().filter(|(other, _)| **other != node);
+        Evidence {
+            node,
+            members: self.0.keys().copied().collect(),
+            own: &self.0[&node].1,
+            peers: others.map(|(other, (age_ms, report))| (*other, (*age_ms, report))).collect(),
+            round_trip_max_ms: 0,
+        }
+    }
+
+    fn each<T>(&self, judge: impl Fn(&Evidence<'_>) -> T) -> Vec<T> {
+        self.0.keys().map(|node| judge(&self.seen_by(*node))).collect()
+    }
+
+    fn cuts(&self) -> Vec<Vec<u32>> {
+        self.each(|it| it.cut_nodes())
+    }
+
+    fn slow(&self) -> Vec<bool> {
+        self.each(|it| it.slow_disk(0, false).or(it.slow_network(0, false)).is_some())
+    }
+
+    fn isolated(&self) -> Vec<bool> {
+        self.each(|it| it.is_in_minority() && it.others_have_quorum())
+    }
+}
+
+#[test]
+fn both_ends_of_a_cut_link_notice_it_even_if_one_direction_works() {
+    let mut nodes = Nodes::new(3);
+    nodes.silence(1, 2, 6_000);
+    assert_eq!(nodes.cuts(), [vec![2], vec![1], vec![]]);
+    nodes.cut(1, 2);
+    assert_eq!(nodes.cuts(), [vec![2], vec![1], vec![]]);
+    assert_eq!(nodes.isolated(), [false; 3]);
+}
+
+#[test]
+fn a_node_that_has_just_failed_or_returned_is_no_cut_link() {
+    let mut nodes = Nodes::new(3);
+    // Node 2 failed 2.5 s ago, just after node 3 had made its report.
+    nodes.silence(1, 2, 3_400);
+    (nodes.0.get_mut(&3).unwrap().0, nodes.link(3, 2).silence_ms) = (2_500, 0);
+    assert!(nodes.seen_by(1).cut_nodes().is_empty());
+    // Node 2 is back, and node 3 has reconnected first.
+    nodes.silence(1, 2, 60_000);
+    nodes.silence(3, 2, 100);
+    assert!(nodes.seen_by(1).cut_nodes().is_empty());
+}
+
+#[test]
+fn the_peers_of_a_lossy_or_nearly_isolated_node_stay_fit() {
+    let mut nodes = Nodes::new(3);
+    nodes.cut(1, 2);
+    nodes.delay(1, 3, 300);
+    assert!(nodes.seen_by(2).cut_nodes().is_empty());
+
+    let mut nodes = Nodes::new(5);
+    (3..=5).for_each(|other| nodes.cut(1, other));
+    assert!(nodes.cuts()[1..].iter().all(Vec::is_empty));
+    assert_eq!(nodes.isolated(), [true, false, false, false, false]);
+}
+
+#[test]
+fn a_node_that_no_other_can_call_is_isolated() {
+    let mut nodes = Nodes::new(3);
+    nodes.silence(2, 1, 6_000);
+    nodes.silence(3, 1, 6_000);
+    assert_eq!(nodes.isolated(), [true, false, false]);
+}
+
+#[test]
+fn the_last_node_of_a_failed_cluster_is_not_isolated() {
+    let isolated = |change: fn(&mut Nodes)| {
+        let mut nodes = Nodes::new(3);
+        nodes.silence(1, 2, 6_000);
+        nodes.silence(1, 3, 6_000);
+        nodes.0.get_mut(&2).unwrap().0 = 60_000;
+        change(&mut nodes);
+        nodes.isolated()[0]
+    };
+    assert!(isolated(|_| {}));
+    assert!(!isolated(|nodes| nodes.link(1, 3).closed = true), "node 3 has exited");
+    assert!(!isolated(|nodes| nodes.silence(3, 2, 50_000)), "node 2 had failed before");
+    assert!(!isolated(|nodes| nodes.report(3).links.clear()), "an earlier release");
+}
+
+#[test]
+fn only_a_node_that_is_slower_than_a_majority_is_slow() {
+    let slow = |syncs_ms: [u64; 3]| {
+        let mut nodes = Nodes::new(3);
+        (1..).zip(syncs_ms).for_each(|(node, ms)| nodes.report(node).sync_ms = ms);
+        nodes.slow()
+    };
+    assert_eq!(slow([400, 10, 5]), [true, false, false]);
+    for syncs_ms in [[400, 400, 400], [400, 400, 5], [400, 150, 150], [40, 1, 1]] {
+        assert_eq!(slow(syncs_ms), [false; 3], "{syncs_ms:?}");
+    }
+}
+
+#[test]
+fn one_slow_link_or_an_expected_distance_makes_no_node_slow() {
+    let mut nodes = Nodes::new(3);
+    nodes.delay(1, 2, 200);
+    assert_eq!(nodes.slow(), [false; 3]);
+    nodes.delay(1, 3, 200);
+    assert_eq!(nodes.slow(), [true, false, false]);
+    let distant = Evidence { round_trip_max_ms: 200, ..nodes.seen_by(1) };
+    assert_eq!(distant.slow_network(0, false), None);
+    assert_eq!(nodes.seen_by(1).slow_network(100, false), None, "a lack of CPU explains it");
+    nodes.delay(2, 3, 200);
+    assert_eq!(nodes.slow(), [false; 3]);
+}
+
+#[test]
+fn a_slow_node_must_improve_clearly() {
+    let mut nodes = Nodes::new(3);
+    nodes.report(1).sync_ms = 60;
+    let is_slow = |was_slow| nodes.seen_by(1).slow_disk(0, was_slow).is_some();
+    assert_eq!([false, true].map(is_slow), [false, true]);
+}
+
+#[test]
+fn all_nodes_demote_the_same_minority() {
+    let mut nodes = Nodes::new(3);
+    for (node, since_ms) in [(1, 20), (3, 10)] {
+        nodes.report(node).slowness = Some(Slowness { since_ms, ..Slowness::default() });
+    }
+    assert_eq!(nodes.each(|it| it.slow_nodes(it.own.slowness)), [[3]; 3]);
+}

@@ -1,0 +1,179 @@
+//! Moves leaderships: away from this node while it is [unfit](crate::fitness), and back to the
+//! preferred nodes.
+
+use std::time::Duration;
+
+use kontiki_raft::{Shard, Status};
+use kontiki_shards::boxed;
+use kontiki_state::catalog::plan;
+use kontiki_storage::id::{NodeId, ReplicaId};
+
+use super::Cluster;
+use super::fitness::Rank;
+use super::leader::{CAUGHT_UP_LAG_MAX, lag};
+use super::peers::PeerTracker;
+
+/// A follower that works in batches lacks up to this many entries, and is as good as any other.
+const BATCHED_LAG_MAX: u64 = 16;
+
+impl Cluster {
+    /// Transfers each leadership for which a voter on a fitter node has caught up. Returns whether
+    /// there was one.
+    pub(super) async fn hand_over_leaderships(&self) -> bool {
+        let (own, mut has_moved) = (self.rank(self.0.node), false);
+        // A stalled disk can block openraft, so Raft's layer withdraws such replicas itself.
+        if own == Rank::Fit || self.0.raft.is_disk_stalled() {
+            return false;
+        }
+        for shard in self.0.raft.shards().iter().filter(|shard| shard.role().ready) {
+            let status = shard.status();
+            let is_better = |voter: ReplicaId| {
+                self.rank(voter.node()) < own && self.is_caught_up(shard, &status, voter)
+            };
+            // Without a quorum, the other voters elect a leader, and know better who can win.
+            if let Some(to) = self.successor(&status, is_better).filter(|_| status.has_quorum) {
+                has_moved |= transfer(shard, to, own).await;
+            }
+        }
+        has_moved
+    }
+
+    /// Transfers leaderships to their preferred nodes, once those have been fit for
+    /// `leader_return_ms`.
+    pub(super) async fn return_leaderships(&self, peers: &PeerTracker) {
+        let preferred = self.with_catalog(plan::leader_preferences);
+        let mut moved = 0;
+        for shard in self.0.raft.shards() {
+            let Some(to) = preferred.get(&shard.id()).copied() else { continue };
+            let status = shard.status();
+            let is_due = peers.led_for(shard.id(), self.0.options.leader_keep_ms)
+                && peers.fit_for(to, self.0.options.leader_return_ms);
+            if !status.ready || status.failed || !is_due || self.is_busier(to) {
+                continue;
+            }
+            let is_preferred =
+                |it: ReplicaId| it.node() == to && self.is_caught_up(&shard, &status, it);
+            let Some(replica) = self.successor(&status, is_preferred) else { continue };
+            transfer(&shard, replica, Rank::Fit).await;
+            moved += 1;
+            if moved == self.0.options.leader_moves_max {
+                return;
+            }
+        }
+    }
+
+    /// Transfers all leaderships of this node to other nodes. Called before shutdown.
+    #[boxed]
+    pub async fn transfer_leaderships(&self) {
+        self.set_stopping();
+        for shard in self.0.raft.shards().iter().filter(|shard| shard.role().leads) {
+            if let Some(to) = self.successor(&shard.status(), |it| self.0.raft.reachable(it.node()))
+                && transfer(shard, to, Rank::Unavailable).await
+            {
+                let mut role = shard.watch();
+                let handed = role.wait_for(|role| !role.leads);
+                let _ = tokio::time::timeout(Duration::from_millis(500), handed).await;
+            }
+        }
+    }
+
+    /// Picks the next leader among the other eligible voters: the fittest, and then the most up to
+    /// date. The shard id decides between equal ones, which spreads the leaderships.
+    pub(super) fn successor(
+        &self,
+        status: &Status,
+        is_eligible: impl Fn(ReplicaId) -> bool,
+    ) -> Option<ReplicaId> {
+        let can_lead = |it: ReplicaId| {
+            !self.is_known_stalled(it.node()) && !self.has_halted(status, it) && is_eligible(it)
+        };
+        best_voter(status, can_lead, |node| self.rank(node))
+    }
+
+    /// Waits briefly until the target of a leadership transfer has caught up, because writes pause
+    /// until it has all entries. Returns false if this replica leads and that voter still lags.
+    pub(super) async fn wait_for_successor(&self, shard: &Shard, to: ReplicaId) -> bool {
+        let deadline = tokio::time::Instant::now() + self.0.options.call_timeout() / 2;
+        loop {
+            let status = shard.status();
+            let is_follower = shard.role().leads && status.voters.contains(&to);
+            if !is_follower || self.is_caught_up(shard, &status, to) {
+                return true;
+            }
+            if tokio::time::Instant::now() >= deadline {
+                return false;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
+fn best_voter(
+    status: &Status,
+    can_lead: impl Fn(ReplicaId) -> bool,
+    rank: impl Fn(NodeId) -> Rank,
+) -> Option<ReplicaId> {
+    let others = status.voters.iter().copied().filter(|it| *it != status.replica && can_lead(*it));
+    let mut voters = Vec::from_iter(others);
+    let first = (status.shard.0 as usize).checked_rem(voters.len())?;
+    voters.rotate_left(first);
+    voters.into_iter().min_by_key(|it| {
+        let lag = lag(status, *it);
+        // A voter that is far behind cannot take over in time, however fit its node is.
+        (lag > CAUGHT_UP_LAG_MAX, rank(it.node()), lag.saturating_sub(BATCHED_LAG_MAX))
+    })
+}
+
+/// Starts a transfer from a node of rank `own`, and returns whether that succeeded.
+async fn transfer(shard: &Shard, to: ReplicaId, own: Rank) -> bool {
+    let (result, shard, to) = (shard.transfer_leader(to).await, shard.id(), to.node());
+    match &result {
+        Ok(()) => tracing::info!(%shard, %to, fitness = ?own, "transferring leadership"),
+        Err(error) => tracing::debug!(%shard, %error, "leadership transfer failed"),
+    }
+    result.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_storage::id::{LogIndex, ShardId};
+
+    use super::*;
+
+    fn replica(node: u32) -> ReplicaId {
+        ReplicaId::new(NodeId(node), 1)
+    }
+
+    /// Returns the Raft status of a shard that node 1 leads and in which node 4 lags far behind.
+    fn status(shard: u32) -> Status {
+        Status {
+            shard: ShardId(shard),
+            replica: replica(1),
+            leader: Some(replica(1)),
+            term: 1,
+            ready: true,
+            has_quorum: true,
+            last: LogIndex(5_000),
+            applied: LogIndex(5_000),
+            voters: (1..=4).map(replica).collect(),
+            learners: Vec::new(),
+            matched: vec![
+                (replica(2), LogIndex(5_000)),
+                (replica(3), LogIndex(4_990)),
+                (replica(4), LogIndex(10)),
+            ],
+            failed: false,
+        }
+    }
+
+    #[test]
+    fn shards_are_spread_over_the_fittest_nodes_that_keep_up() {
+        let targets = |rank: fn(NodeId) -> Rank| {
+            [0, 1, 2].map(|shard| best_voter(&status(shard), |_| true, rank).unwrap().node().0)
+        };
+        assert_eq!(targets(|_| Rank::Fit), [2, 3, 2]);
+        assert_eq!(targets(|node| if node.0 == 2 { Rank::LowDisk } else { Rank::Fit }), [3; 3]);
+        assert_eq!(targets(|node| if node.0 == 4 { Rank::Fit } else { Rank::Slow }), [2, 3, 2]);
+        assert_eq!(best_voter(&status(0), |_| false, |_| Rank::Fit), None);
+    }
+}
