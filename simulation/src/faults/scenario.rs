@@ -5,6 +5,7 @@
 //! A scenario injects its fault, keeps it for a while, ends it, and waits until the cluster is
 //! healthy. Slow links stay slow until the end of the run.
 
+mod fitness;
 mod moves;
 
 use std::time::Duration;
@@ -76,10 +77,22 @@ pub enum Scenario {
     BlockedData,
     /// The leader's entries pass, but no byte of its heartbeats and votes does.
     BlockedControl,
+    /// The link between the leader and one follower delivers nothing.
+    CutLink,
+    /// That link delivers nothing in one direction.
+    OneWayLink,
+    /// The leader loses both peers, and keeps its clients.
+    IsolatedLeader,
+    /// The leader's syncs take 400 ms.
+    SlowLeader,
+    /// Many of the leader's messages are retransmitted.
+    LossyLeader,
+    /// The syncs of all nodes take 150 ms.
+    SlowDisks,
 }
 
 impl Scenario {
-    const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::DistantNodes,
         Self::LeaderStall,
         Self::FollowerStall,
@@ -93,6 +106,12 @@ impl Scenario {
         Self::LostNode,
         Self::BlockedData,
         Self::BlockedControl,
+        Self::CutLink,
+        Self::OneWayLink,
+        Self::IsolatedLeader,
+        Self::SlowLeader,
+        Self::LossyLeader,
+        Self::SlowDisks,
     ];
 
     /// Returns the scenario for a seed. Consecutive seeds cycle through all scenarios.
@@ -119,7 +138,18 @@ impl Scenario {
             Self::LostNode => "lost-node",
             Self::BlockedData => "blocked-data",
             Self::BlockedControl => "blocked-control",
+            Self::CutLink => "cut-link",
+            Self::OneWayLink => "one-way-link",
+            Self::IsolatedLeader => "isolated-leader",
+            Self::SlowLeader => "slow-leader",
+            Self::LossyLeader => "lossy-leader",
+            Self::SlowDisks => "slow-disks",
         }
+    }
+
+    /// Whether the victims must keep serving their clients too.
+    fn keeps_victims_serving(self) -> bool {
+        matches!(self, Self::CutLink | Self::OneWayLink | Self::SlowLeader | Self::LossyLeader)
     }
 
     /// Returns how long the fault is kept in place.
@@ -131,7 +161,12 @@ impl Scenario {
             Self::DistantNodes
             | Self::MinorityLeader
             | Self::BlockedData
-            | Self::BlockedControl => INTERVAL_MS_MIN,
+            | Self::BlockedControl
+            | Self::IsolatedLeader
+            | Self::SlowLeader
+            | Self::SlowDisks => INTERVAL_MS_MIN,
+            // Long enough for a leadership to return, if the link were taken for repaired.
+            Self::CutLink | Self::OneWayLink | Self::LossyLeader => 20_000,
             Self::LeaderStall | Self::FollowerStall | Self::LongStall => 20_000,
             Self::LeaderWithLearner | Self::LostNode => 25_000,
         }
@@ -154,8 +189,8 @@ struct ActiveScenario {
     is_done: bool,
     /// Whether the leader has been cut off together with a learner.
     is_isolated: bool,
-    /// The replacements of a lost node or a blocked leader that did not happen in time.
-    unreplaced: Vec<String>,
+    /// The expected reactions to the fault, such as a new leader, that did not happen in time.
+    misses: Vec<String>,
 }
 
 impl Fault for ScenarioFault {
@@ -178,11 +213,12 @@ impl Fault for ScenarioFault {
         followers.sort_by_key(|node| !voters.contains(node));
         let victims = inject(cluster, scenario, leader, &followers, number);
         let suites = Topics::of(&cluster.params.clients).suites.into_iter();
+        let is_sound = |node: &u32| !victims.contains(node) || scenario.keeps_victims_serving();
         let record = ScenarioRecord {
             name: scenario.name().to_owned(),
             writer: u32::try_from(writer).expect("the client count fits in u32") + 1,
             steady_calls: suites.filter_map(Suite::steady_call).map(str::to_owned).collect(),
-            sound_nodes: cluster.members().filter(|node| !victims.contains(node)).collect(),
+            sound_nodes: cluster.members().filter(is_sound).collect(),
             from: now,
             write_bound_ms: WRITE_BOUND_MS,
             recovery_from: now + scenario.hold_ms(),
@@ -198,7 +234,7 @@ impl Fault for ScenarioFault {
             is_held: true,
             is_done: false,
             is_isolated: false,
-            unreplaced: Vec::new(),
+            misses: Vec::new(),
         });
         Ok(detail)
     }
@@ -214,6 +250,9 @@ impl Fault for ScenarioFault {
             running.scenario == Scenario::LeaderWithLearner && !running.is_isolated;
         if awaits_learner && running.is_held && elapsed.is_multiple_of(POLL_MS) {
             running.isolate_with_learner(cluster, number);
+        }
+        if running.is_held && elapsed.is_multiple_of(POLL_MS) {
+            running.poll_fitness(cluster, &mut self.rng);
         }
         if running.is_held || elapsed < INTERVAL_MS_MIN || !elapsed.is_multiple_of(POLL_MS) {
             return;
@@ -244,12 +283,13 @@ impl ActiveScenario {
     fn release(&mut self, cluster: &mut Cluster, number: usize) {
         self.is_held = false;
         cluster.record_event(Some(number), "recovery begins", self.scenario.name());
+        self.release_fitness(cluster);
         cluster.heal_links(number);
         if self.scenario == Scenario::LostNode {
-            self.unreplaced = moves::unreplaced(cluster, self.victims[0]);
+            self.misses.extend(moves::unreplaced(cluster, self.victims[0]));
         }
         if self.scenario == Scenario::BlockedData {
-            self.unreplaced.extend(self.late_election(cluster));
+            self.misses.extend(self.late_election(cluster));
         }
         let is_stall = matches!(
             self.scenario,
@@ -282,7 +322,7 @@ impl ActiveScenario {
 
     fn health_problems(&self, cluster: &Cluster) -> Vec<String> {
         let mut health_problems = cluster.health_problems(LAG_MAX);
-        health_problems.extend_from_slice(&self.unreplaced);
+        health_problems.extend_from_slice(&self.misses);
         if self.scenario == Scenario::UnreadableLeader {
             let unreadable = cluster.unreadable_payloads(self.victims[0]);
             let count = unreadable.expect("no scenario corrupts a row").len();
@@ -322,7 +362,7 @@ impl ActiveScenario {
                 (!has_installed).then_some("the replica was rebuilt without a snapshot")
             }
             Scenario::LeaderWithLearner => (!self.is_isolated).then_some("no learner caught up"),
-            // Verified elsewhere: a disk stall and a lost node when they end, and unreadable
+            // Verified elsewhere: a disk stall and an unfit or lost node at their end, and unreadable
             // payloads by waiting for their repair.
             Scenario::LostNode
             | Scenario::LeaderStall
@@ -332,6 +372,12 @@ impl ActiveScenario {
             | Scenario::DistantNodes
             | Scenario::BlockedData
             | Scenario::BlockedControl
+            | Scenario::CutLink
+            | Scenario::OneWayLink
+            | Scenario::IsolatedLeader
+            | Scenario::SlowLeader
+            | Scenario::LossyLeader
+            | Scenario::SlowDisks
             | Scenario::MinorityLeader => None,
         }
     }
@@ -424,6 +470,14 @@ fn inject(
         Scenario::BlockedData if follower < other => block(cluster, leader, Scope::Entries, number),
         Scenario::BlockedData => block(cluster, leader, Scope::Data, number),
         Scenario::BlockedControl => block(cluster, leader, Scope::Control, number),
+        Scenario::CutLink
+        | Scenario::OneWayLink
+        | Scenario::IsolatedLeader
+        | Scenario::SlowLeader
+        | Scenario::LossyLeader
+        | Scenario::SlowDisks => {
+            fitness::inject(cluster, scenario, [leader, follower, other], number)
+        }
         Scenario::LeaderWithLearner => vec![leader, kill(cluster, followers[2])],
         Scenario::LostNode => vec![kill(cluster, if follower < other { leader } else { follower })],
     }

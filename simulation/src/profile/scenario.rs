@@ -65,6 +65,17 @@ impl SeedParams {
             Scenario::BlockedData | Scenario::BlockedControl => {
                 (self.raft.append_timeout_ms, self.keepalive_ms) = (3_000, DEFAULT_KEEPALIVE_MS);
             }
+            Scenario::CutLink | Scenario::OneWayLink | Scenario::IsolatedLeader => {
+                self.keepalive_ms = DEFAULT_KEEPALIVE_MS;
+            }
+            Scenario::SlowLeader | Scenario::LossyLeader | Scenario::SlowDisks => {
+                // With shorter timeouts, an election would replace the leader.
+                (self.raft, self.keepalive_ms) = (defaults, DEFAULT_KEEPALIVE_MS);
+                self.sync_ms = self.sync_ms.min(10);
+                if scenario == Scenario::SlowDisks {
+                    self.cluster.leader_keep_ms = 600_000;
+                }
+            }
             Scenario::LeaderStall
             | Scenario::FollowerStall
             | Scenario::WrongPeer

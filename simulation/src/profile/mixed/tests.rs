@@ -66,7 +66,7 @@ fn every_suite_is_a_feature() {
 #[test]
 fn every_scenario_runs_with_transactions_and_events() {
     let runs = runs(Profile::Liveness, SEEDS);
-    for scenario in (0..13).map(Scenario::for_seed) {
+    for scenario in Scenario::ALL {
         let has_all = |run: &SeedParams| {
             let suites = Topics::of(&run.clients).suites;
             Suite::RESTARTABLE.iter().all(|suite| suites.contains(suite))

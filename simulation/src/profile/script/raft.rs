@@ -141,6 +141,16 @@ pub(super) const SCRIPTS: &[Script] = &[
         mutants: &["lead-without-replication"],
         configure: |it| scenario(it, Scenario::BlockedData),
     },
+    Script {
+        name: "script-cut-link",
+        mutants: &["lead-while-partly-cut"],
+        configure: |it| scenario(it, Scenario::CutLink),
+    },
+    Script {
+        name: "script-slow-leader",
+        mutants: &["lead-while-slow"],
+        configure: |it| scenario(it, Scenario::SlowLeader),
+    },
 ];
 
 fn scenario(params: SeedParams, scenario: Scenario) -> SeedParams {
