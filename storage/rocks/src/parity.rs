@@ -130,14 +130,28 @@ impl ParityFiles {
     }
 }
 
+/// Calls must not run concurrently, because they share a temporary file.
 pub fn write_parity(table: &Path) -> io::Result<()> {
     let encoded = Parity::of(&File::open(table)?)?.encode();
-    let (body, crc) = encoded.split_at(encoded.len() - 4);
-    let mut file = File::create(parity_path(table))?;
-    file.write_all(body)?;
-    // A file that has its full length after a power cut is therefore complete.
+    // No SST file has the number 0, so every release removes this file as obsolete after a crash.
+    let temporary = parity_path(&table.with_file_name("000000"));
+    let mut file = File::create(&temporary)?;
+    file.write_all(&encoded)?;
     file.sync_data()?;
-    file.write_all(crc)
+    // The directory needs no sync: a missing parity file is written again.
+    fs::rename(temporary, parity_path(table))
+}
+
+/// Whether `bytes` are a parity file whose writing a power cut has interrupted. Release 0.2.0 wrote
+/// in place and did not sync the checksum, so its files can be short, or have zeros there.
+pub fn is_unfinished(table: &Path, bytes: &[u8]) -> bool {
+    let Ok(parity) = File::open(table).and_then(|file| Parity::of(&file)) else { return false };
+    let expected = parity.encode();
+    let (body, crc) = expected.split_at(expected.len() - 4);
+    let is_unsynced = |found: &[u8]| {
+        found.len() == crc.len() && found.iter().zip(crc).all(|(it, right)| it == right || *it == 0)
+    };
+    bytes.len() < expected.len() || bytes.strip_prefix(body).is_some_and(is_unsynced)
 }
 
 fn read_parity(table: &Path) -> io::Result<Parity> {

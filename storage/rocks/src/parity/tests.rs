@@ -123,7 +123,7 @@ fn a_damaged_or_missing_parity_file_is_rewritten_while_the_store_runs() {
     let (original, mut engine) = (fs::read(&parity).unwrap(), open(dir.path()));
     Arc::get_mut(&mut engine).unwrap().reclaimer = None;
     invert(&parity, 1_000, 1);
-    engine.store.verify_next_parity();
+    assert!(engine.store.verify_next_parity());
     assert!(fs::read(&parity).unwrap() == original);
     fs::remove_file(&parity).unwrap();
     engine.store.verify_next_parity();
@@ -131,10 +131,35 @@ fn a_damaged_or_missing_parity_file_is_rewritten_while_the_store_runs() {
 }
 
 #[test]
+fn a_parity_file_that_a_release_left_unfinished_is_rewritten_without_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let parity = parity_path(&store_with_table(dir.path()));
+    let (original, mut engine) = (fs::read(&parity).unwrap(), open(dir.path()));
+    Arc::get_mut(&mut engine).unwrap().reclaimer = None;
+    // Columns: the bytes missing at the end, the zeros in their place, whether that is damage.
+    for (missing, zeros, is_damage) in [(4, 4, false), (900, 0, false), (900, 900, true)] {
+        fs::write(&parity, [&original[..original.len() - missing], &vec![0; zeros]].concat())
+            .unwrap();
+        assert_eq!(engine.store.verify_next_parity(), is_damage, "{missing}, {zeros}");
+        assert!(fs::read(&parity).unwrap() == original);
+    }
+}
+
+#[test]
+fn a_parity_file_is_never_written_in_place() {
+    let dir = tempfile::tempdir().unwrap();
+    let (table, link) = (store_with_table(dir.path()), dir.path().join("link"));
+    fs::write(parity_path(&table), b"old").unwrap();
+    fs::hard_link(parity_path(&table), &link).unwrap();
+    write_parity(&table).unwrap();
+    assert!(read_parity(&table).is_ok() && fs::read(&link).unwrap() == b"old");
+}
+
+#[test]
 fn incomplete_parity_files_are_rewritten_and_obsolete_ones_removed() {
     let dir = tempfile::tempdir().unwrap();
     let parity = parity_path(&store_with_table(dir.path()));
-    let (original, obsolete) = (fs::read(&parity).unwrap(), dir.path().join("999999.parity"));
+    let (original, obsolete) = (fs::read(&parity).unwrap(), dir.path().join("000000.parity"));
     fs::write(&parity, &original[..original.len() - 4]).unwrap();
     fs::write(&obsolete, &original).unwrap();
     drop(open(dir.path()));

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 use crate::engine::Store;
 use crate::low_space;
-use crate::parity::{Parity, named_table, parity_path, table_path, write_parity};
+use crate::parity::{Parity, is_unfinished, named_table, parity_path, table_path, write_parity};
 
 /// The bytes of SST files that one update reads at most, unless one file is larger.
 const UPDATE_BYTES_MAX: u64 = 256 << 20;
@@ -36,27 +36,33 @@ impl Store {
         }
     }
 
-    /// Verifies the next parity file in turn, and rewrites it if it is damaged or missing. Must not
-    /// run concurrently with [`update_parity`](Self::update_parity).
-    pub fn verify_next_parity(&self) {
-        let Ok(live) = self.live_tables() else { return };
+    /// Verifies the next parity file in turn, and rewrites it if it is damaged, unfinished or
+    /// missing. Returns whether it was damaged. Must not run concurrently with
+    /// [`update_parity`](Self::update_parity).
+    pub fn verify_next_parity(&self) -> bool {
+        let Ok(live) = self.live_tables() else { return false };
         let later = self.parity.verified.load(Ordering::Relaxed) + 1;
-        let Some(&number) = live.range(later..).next().or(live.first()) else { return };
+        let Some(&number) = live.range(later..).next().or(live.first()) else { return false };
         self.parity.verified.store(number, Ordering::Relaxed);
         let table = table_path(&self.parity.dir, number);
         let is_damage = |errno: Errno| UNREADABLE_ERRNOS.contains(&errno);
-        let error = match fs::read(parity_path(&table)) {
-            Ok(bytes) if Parity::decode(&bytes).is_none() => io::Error::other("wrong checksum"),
-            Err(error) if Errno::from_io_error(&error).is_some_and(is_damage) => error,
+        let damage = match fs::read(parity_path(&table)) {
+            Ok(bytes) if Parity::decode(&bytes).is_none() => {
+                (!is_unfinished(&table, &bytes)).then(|| io::Error::other("wrong checksum"))
+            }
+            Err(error) if Errno::from_io_error(&error).is_some_and(is_damage) => Some(error),
             // A lack of file descriptors or memory says nothing about the file.
-            Ok(_) | Err(_) => return,
+            Ok(_) | Err(_) => return false,
         };
-        if fs::remove_file(parity_path(&table)).is_ok() {
+        let is_removed = fs::remove_file(parity_path(&table)).is_ok();
+        let damage = damage.filter(|_| is_removed);
+        if let Some(error) = &damage {
             tracing::warn!(file = %table.display(), %error,
                 "rewriting the damaged parity of an SST file; check the disk");
         }
         self.parity.version.store(u64::MAX, Ordering::Relaxed);
         self.update_parity();
+        damage.is_some()
     }
 
     /// Returns whether no work remains.
