@@ -78,6 +78,7 @@ limits! {
     HostConnections "vhost_connections",
     HostQueues "vhost_queues",
     ClientMemory "client_memory",
+    ConnectionMemory "connection_memory",
     DiskSpace "disk_space",
 }
 

@@ -106,7 +106,8 @@ async fn serve_connection(
     keeps_alive: bool,
     mut stop: watch::Receiver<bool>,
 ) {
-    let _share = limits.memory.as_ref().map(|memory| memory.force_reserve(CONNECTION_BYTES));
+    let _share =
+        limits.memory.as_ref().map(|memory| memory.force_reserve_lasting(CONNECTION_BYTES));
     let (info, is_encrypted) = (connection.peer_info().clone(), connection.is_encrypted());
     let peer = &Peer { info, is_encrypted, close: Arc::default() };
     let (handler, active) = (&*handler, &AtomicBool::new(false));

@@ -3,6 +3,9 @@
 //! Requests, responses, streams and connections each reserve memory (a [`Share`]) before they
 //! allocate it. When memory is low, their [`Purpose`] decides which are rejected first, and
 //! responses that clients have stopped reading are aborted.
+//!
+//! Connections, streams and waiting requests hold their memory for as long as their clients like.
+//! These *lasting* reservations are counted apart, so that they cannot use up the writes' limit.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,34 +30,53 @@ const READ_SIZE_MIN: usize = 64 << 10;
 const READ_SIZE_DIVISOR: usize = 8;
 /// The minimum interval between scans for unread responses.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
+/// Memory counts as short for this long after a rejection.
+const SHORTAGE_PERIOD: Duration = Duration::from_secs(60);
 
 /// The kind of work for which memory is reserved. Each kind may use a different fraction of the
 /// memory budget, so that producers are blocked before consumers are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Requests that carry records or messages; may use half of the budget.
+    /// Requests that carry records or messages; may use half of the budget, and at most three
+    /// quarters of the part that lasting reservations leave.
     Write,
-    /// New connections and streams; may use three quarters of the budget.
+    /// Other large requests, and replies; may use a little more than writes.
+    Request,
+    /// New connections and streams, which are lasting; admitted until three quarters of the budget
+    /// are in use.
     Open,
     /// Records read for consumers. These may use the node's whole memory budget for clients.
     Read,
-    /// Small requests without records, such as acknowledgments: never rejected.
+    /// Small requests without records: never rejected. They are lasting, because long polls are
+    /// among them.
     Small,
 }
 
 impl Purpose {
-    fn limit_within(self, limit: usize) -> usize {
+    fn is_lasting(self) -> bool {
+        matches!(self, Self::Open | Self::Small)
+    }
+
+    /// Returns the limit on all other bytes while `lasting` bytes of the budget `limit` are used.
+    fn limit_within(self, limit: usize, lasting: usize) -> usize {
+        // Reservations that cannot be rejected may exceed the limit of connections.
+        let rest = limit.saturating_sub(lasting).max(limit / 4);
         match self {
-            Self::Write => limit / 2,
-            Self::Open => limit / 4 * 3,
-            Self::Read => limit,
+            Self::Write => (limit / 2).min(rest / 4 * 3),
+            Self::Request => (limit / 4 * 3).min(rest / 8 * 7),
+            Self::Open => (limit / 4 * 3).saturating_sub(lasting),
+            Self::Read => limit.saturating_sub(lasting),
             Self::Small => usize::MAX,
         }
     }
 
     fn limit_text(self) -> &'static str {
         match self {
-            Self::Write => "producers may use half of it",
+            Self::Write => {
+                "producers may use half of it, and at most 75% of the part that \
+                            connections leave"
+            }
+            Self::Request => "large requests may use at most 75% of it",
             Self::Open => "new connections and streams may use 75% of it",
             Self::Read | Self::Small => "reads may use all of it",
         }
@@ -73,12 +95,15 @@ pub trait UnreadResponse: Send + Sync {
 /// The client memory budget. All sizes are in bytes.
 pub struct Memory {
     options: MemoryOptions,
-    used: AtomicUsize,
+    lasting: AtomicUsize,
+    /// The reserved bytes that are not lasting.
+    brief: AtomicUsize,
     /// The number of tasks that wait for memory.
     waiting: AtomicUsize,
     freed: Notify,
     unread: Mutex<UnreadResponses>,
     rejected: Counter,
+    throttled_at: Mutex<Option<Instant>>,
     aborted: Counter,
 }
 
@@ -93,6 +118,8 @@ struct UnreadResponses {
 pub struct Share {
     memory: Arc<Memory>,
     bytes: usize,
+    /// The part of `bytes` that is lasting.
+    lasting: usize,
 }
 
 impl fmt::Debug for Memory {
@@ -109,7 +136,7 @@ impl fmt::Debug for Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.memory.release(self.bytes);
+        self.memory.release(self.bytes - self.lasting, self.lasting);
     }
 }
 
@@ -126,6 +153,7 @@ impl Share {
         let grown = self.memory.try_add(bytes, purpose);
         if grown {
             self.bytes += bytes;
+            self.lasting += if purpose.is_lasting() { bytes } else { 0 };
         }
         grown
     }
@@ -137,11 +165,13 @@ impl Memory {
     pub fn new(options: MemoryOptions) -> Arc<Self> {
         Arc::new(Self {
             options,
-            used: AtomicUsize::new(0),
+            lasting: AtomicUsize::new(0),
+            brief: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             freed: Notify::new(),
             unread: Mutex::new(UnreadResponses { all: Vec::new(), sweep_at: 64, scanned_at: None }),
             rejected: Counter::default(),
+            throttled_at: Mutex::default(),
             aborted: Counter::default(),
         })
     }
@@ -155,43 +185,75 @@ impl Memory {
         }
     }
 
-    /// Returns the reserved bytes above which producers are throttled.
+    /// Returns the bytes that count against the limit of producers, and that limit.
     #[must_use]
-    pub fn write_limit(&self) -> usize {
-        Purpose::Write.limit_within(self.limit())
+    pub fn write_usage(&self) -> (usize, usize) {
+        let lasting = self.lasting.load(Ordering::Relaxed);
+        (self.brief.load(Ordering::Relaxed), Purpose::Write.limit_within(self.limit(), lasting))
+    }
+
+    /// Returns the lasting bytes, and the amount at which they leave no room for a new connection.
+    #[must_use]
+    pub fn connection_usage(&self) -> (usize, usize) {
+        (self.lasting.load(Ordering::Relaxed), Purpose::Open.limit_within(self.limit(), 0))
     }
 
     /// Returns the bytes that are currently reserved.
     #[must_use]
     pub fn used(&self) -> usize {
-        self.used.load(Ordering::Relaxed)
+        self.brief.load(Ordering::Relaxed) + self.lasting.load(Ordering::Relaxed)
+    }
+
+    /// Describes the shortage, if connections are at their limit or a client was recently rejected.
+    #[must_use]
+    pub fn shortage(&self) -> Option<String> {
+        let throttled_at = *self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let (lasting, max) = self.connection_usage();
+        let effect = if lasting >= max / 20 * 19 {
+            "it has little or no room for new connections and streams"
+        } else {
+            throttled_at.filter(|at| at.elapsed() < SHORTAGE_PERIOD)?;
+            "it has throttled or rejected clients in the last minute"
+        };
+        let (used, limit) = (self.used(), self.limit());
+        Some(format!("{effect} ({used} of {limit} bytes in use, {lasting} for connections)"))
     }
 
     fn try_add(&self, bytes: usize, purpose: Purpose) -> bool {
-        let before = self.used.fetch_add(bytes, Ordering::SeqCst);
-        let fits = before.saturating_add(bytes) <= purpose.limit_within(self.limit());
+        let counter = if purpose.is_lasting() { &self.lasting } else { &self.brief };
+        let before = counter.fetch_add(bytes, Ordering::SeqCst);
+        let (brief, lasting) = match purpose.is_lasting() {
+            true => (self.brief.load(Ordering::SeqCst), before),
+            false => (before, self.lasting.load(Ordering::SeqCst)),
+        };
+        let fits = brief.saturating_add(bytes) <= purpose.limit_within(self.limit(), lasting);
         if !fits {
-            self.used.fetch_sub(bytes, Ordering::SeqCst);
+            counter.fetch_sub(bytes, Ordering::SeqCst);
         }
         fits
     }
 
-    fn release(&self, bytes: usize) {
-        self.used.fetch_sub(bytes, Ordering::SeqCst);
+    fn release(&self, brief: usize, lasting: usize) {
+        for (counter, bytes) in [(&self.brief, brief), (&self.lasting, lasting)] {
+            if bytes > 0 {
+                counter.fetch_sub(bytes, Ordering::SeqCst);
+            }
+        }
         if self.waiting.load(Ordering::SeqCst) > 0 {
             self.freed.notify_waiters();
         }
     }
 
     /// Reserves `bytes` if they fit into the memory budget. For a read, the amount is capped at
-    /// half of the budget, so that even a huge batch can be read.
+    /// the limit of producers, so that even a huge batch can be read.
     #[must_use]
     pub fn try_reserve(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Option<Share> {
         let bytes = match purpose {
-            Purpose::Read => bytes.min(self.limit() / 2),
-            Purpose::Write | Purpose::Open | Purpose::Small => bytes,
+            Purpose::Read => bytes.min(self.write_usage().1),
+            Purpose::Write | Purpose::Request | Purpose::Open | Purpose::Small => bytes,
         };
-        let share = || Share { memory: Arc::clone(self), bytes };
+        let lasting = if purpose.is_lasting() { bytes } else { 0 };
+        let share = || Share { memory: Arc::clone(self), bytes, lasting };
         if self.try_add(bytes, purpose) {
             return Some(share());
         }
@@ -202,8 +264,15 @@ impl Memory {
     /// to reject.
     #[must_use]
     pub fn force_reserve(self: &Arc<Self>, bytes: usize) -> Share {
-        self.used.fetch_add(bytes, Ordering::SeqCst);
-        Share { memory: Arc::clone(self), bytes }
+        self.brief.fetch_add(bytes, Ordering::SeqCst);
+        Share { memory: Arc::clone(self), bytes, lasting: 0 }
+    }
+
+    /// Like [`force_reserve`](Self::force_reserve), for memory that an idle client can hold.
+    #[must_use]
+    pub fn force_reserve_lasting(self: &Arc<Self>, bytes: usize) -> Share {
+        self.lasting.fetch_add(bytes, Ordering::SeqCst);
+        Share { memory: Arc::clone(self), bytes, lasting: bytes }
     }
 
     /// Like [`try_reserve`](Self::try_reserve), but waits up to `broker.memory.wait_ms` for free
@@ -247,7 +316,7 @@ impl Memory {
     /// Whether `bytes` is too large to ever be reserved. A sixteenth of the limit is assumed to be
     /// always in use.
     fn never_fits(&self, bytes: usize, purpose: Purpose) -> bool {
-        bytes > purpose.limit_within(self.limit()) / 16 * 15
+        bytes > purpose.limit_within(self.limit(), 0) / 16 * 15
     }
 
     /// Returns the error for a failed reservation, and counts it in the metrics.
@@ -264,6 +333,7 @@ impl Memory {
             );
             return Error::new(Kind::Invalid, Code::BATCH_TOO_LARGE, detail);
         }
+        *self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         let retry_after_ms = self.options.retry_after_ms;
         let detail = format!(
             "this node is low on client memory: {used} bytes in use, {option} = {limit} ({}); \
@@ -273,20 +343,21 @@ impl Memory {
         Error { retry_after_ms, ..Error::new(Kind::Throttled, Code::THROTTLED, detail) }
     }
 
-    /// Whether more than a quarter of the memory budget is in use. If so, pass new responses to
+    /// Whether more than half of the limit of producers is in use. If so, pass new responses to
     /// [`watch`](Self::watch), so that they can be aborted if their client stops reading.
     #[must_use]
     pub fn is_under_pressure(&self) -> bool {
-        self.used() > self.limit() / 4
+        let (used, limit) = self.write_usage();
+        used > limit / 2
     }
 
     /// Returns the read size for a client that accepts up to `requested` bytes; smaller if memory
     /// is low.
     #[must_use]
     pub fn read_size(&self, requested: u32) -> u32 {
-        // Count only the first half of the memory budget as free, because producers are blocked
-        // once more than half is in use.
-        let free = (self.limit() / 2).saturating_sub(self.used());
+        // Reads that exceed the limit of producers would block them.
+        let (used, limit) = self.write_usage();
+        let free = limit.saturating_sub(used);
         let read_size = (free / READ_SIZE_DIVISOR).max(READ_SIZE_MIN);
         requested.min(u32::try_from(read_size).unwrap_or(u32::MAX))
     }

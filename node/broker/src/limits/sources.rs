@@ -44,8 +44,12 @@ pub(super) async fn observe_all(
 }
 
 fn observe_node(node: &Node, auth: &Authenticator, survey: &mut Survey) {
-    let (used, max) = (node.memory.used() as u64, node.memory.write_limit() as u64);
-    survey.observe(Limit::ClientMemory, "this node", used, max);
+    for (limit, (used, max)) in [
+        (Limit::ClientMemory, node.memory.write_usage()),
+        (Limit::ConnectionMemory, node.memory.connection_usage()),
+    ] {
+        survey.observe(limit, "this node", used as u64, max as u64);
+    }
     let disk = *node.raft.watch_disk().borrow();
     survey.observe(Limit::DiskSpace, "this node", disk.limit, disk.free.max(1));
     for usage in auth.usages() {

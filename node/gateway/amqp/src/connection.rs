@@ -130,7 +130,7 @@ async fn run(
         seconds => Duration::from_secs(seconds.into()),
     };
     let _properties =
-        gateway.broker.memory().force_reserve(estimated_size(&info.client_properties));
+        gateway.broker.memory().force_reserve_lasting(estimated_size(&info.client_properties));
     let conn = Arc::new(ConnectionContext::new(&gateway.options, host, gateway.registry.add(info)));
     conn.output.method(0, &method!(Connection, connection::OpenOk {}));
     let auth =

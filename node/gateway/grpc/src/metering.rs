@@ -112,7 +112,12 @@ where
             true => (STREAM_BYTES, Purpose::Open),
             false => (CALL_BYTES, Purpose::Small),
         };
-        let Some(share) = self.memory.try_reserve(bytes, purpose) else {
+        let share = match writes && !releases_early {
+            // The overhead of small writes counts against the limit of producers.
+            true => Some(self.memory.force_reserve(bytes)),
+            false => self.memory.try_reserve(bytes, purpose),
+        };
+        let Some(share) = share else {
             let rejection = self.memory.limit_error(bytes, purpose);
             return MeteredFuture::Rejected(Some(
                 super::error::plain_status(rejection).into_http(),

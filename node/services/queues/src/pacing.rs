@@ -259,7 +259,7 @@ impl Queues {
         let waiting = u32::try_from(sends.messages()).unwrap_or(u32::MAX);
         let soon = Instant::now() + TIME_LEFT_MIN + per_message * waiting;
         sends.messages() + options.gather_messages_max > options.waiting_max / 2
-            || memory.used() > memory.write_limit() / 2
+            || memory.is_under_pressure()
             || sends.any(queue, |call| call.deadline < soon)
     }
 }

@@ -30,6 +30,29 @@ async fn producers_are_rejected_first_and_readers_last() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn idle_clients_leave_memory_for_writes_and_reads_within_the_budget() {
+    let memory = memory();
+    let few = memory.try_reserve(300, Purpose::Open).unwrap();
+    assert_eq!((memory.write_usage(), memory.shortage()), ((0, 500), None));
+    let many = memory.try_reserve(450, Purpose::Open).unwrap();
+    assert!(memory.try_reserve(1, Purpose::Open).is_none());
+    assert!(!memory.is_under_pressure() && memory.shortage().is_some());
+    let write = memory.try_reserve(186, Purpose::Write).unwrap();
+    assert!(memory.try_reserve(1, Purpose::Write).is_none());
+    let request = memory.try_reserve(30, Purpose::Request).unwrap();
+    let read = memory.try_reserve(34, Purpose::Read).unwrap();
+    assert!(memory.try_reserve(1, Purpose::Read).is_none());
+    assert_eq!(memory.used(), LIMIT);
+    drop((write, request, read));
+    assert!(memory.try_reserve(1 << 20, Purpose::Read).is_some(), "a huge batch is still read");
+
+    let mut polls = memory.try_reserve(900, Purpose::Small).unwrap();
+    assert!(polls.grow(186, Purpose::Write));
+    drop((few, many, polls));
+    assert_eq!((memory.used(), memory.shortage()), (0, None));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_share_grows_only_within_the_limit() {
     let memory = memory();
     let mut share = memory.try_reserve(100, Purpose::Write).expect("room");
@@ -78,6 +101,9 @@ async fn a_rejection_names_the_setting_the_limit_and_the_usage() {
     let error = memory.reserve(501, Purpose::Write).await.expect_err("501 bytes can never fit");
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::BATCH_TOO_LARGE));
     assert_eq!(memory.rejected.get(), 2);
+    assert!(memory.shortage().is_some());
+    tokio::time::sleep(SHORTAGE_PERIOD).await;
+    assert_eq!(memory.shortage(), None);
 }
 
 #[test]

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields, default)]
 pub struct MemoryOptions {
     /// Total memory for in-flight requests, fetched records, unsent responses, and client streams
-    /// and connections. Producers may use half of it, new connections and streams three quarters,
-    /// and reads all of it. 0 ..= 2^63; default 0, which means a quarter of the memory available to
-    /// the process (its cgroup limit, or the machine's memory).
+    /// and connections. Connections and streams may use three quarters of it, and reads all of it.
+    /// Producers may use half of it, and at most three quarters of the part that connections leave.
+    /// 0 ..= 2^63; default 0, which means a quarter of the memory available to the process (its
+    /// cgroup limit, or the machine's memory).
     pub client_bytes_max: usize,
     /// Time that a request with records waits for memory before it is throttled. 0 ..= 60,000;
     /// default 1,000.

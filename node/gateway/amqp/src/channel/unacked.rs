@@ -186,7 +186,7 @@ impl Unacked {
     /// Renews the leases of unacknowledged messages once a third of the lease duration has passed.
     /// Fails with the acknowledgement timeout if a message has exceeded it.
     pub(super) fn renew(&mut self) -> Result<(), Duration> {
-        self._memory = Some(self.conn.memory.force_reserve(self.len() * DELIVERY_BYTES));
+        self._memory = Some(self.conn.memory.force_reserve_lasting(self.len() * DELIVERY_BYTES));
         let (now, lease_ms) = (Instant::now(), self.conn.options.lease_ms);
         let interval = Duration::from_millis(lease_ms.into()) / 3;
         let is_due = now >= self.renewed_at + interval;

@@ -251,8 +251,9 @@ impl Channels {
         // Do not wait for memory while other messages are partly received. They hold memory until
         // the connection reads the rest of them, so waiting could deadlock.
         if self.incomplete.used() > 0 {
-            let share = self.conn.memory.try_reserve(cost, Purpose::Open);
-            return share.ok_or_else(|| self.conn.memory.limit_error(cost, Purpose::Open).detail);
+            let share = self.conn.memory.try_reserve(cost, Purpose::Request);
+            return share
+                .ok_or_else(|| self.conn.memory.limit_error(cost, Purpose::Request).detail);
         }
         self.flush().await;
         let mut blocked = None;

@@ -2,16 +2,21 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use kontiki_broker::memory::{Memory, Share};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::time::timeout;
 
 use crate::topology::AmqpError;
 use crate::wire::frame::{self, Frame, OVERHEAD};
 
 const READ_BYTES_MIN: usize = 512;
 const READ_BYTES_MAX: usize = 256 << 10;
+/// A read of more than this many bytes gives up its buffer after [`IDLE_TIMEOUT`].
+const IDLE_READ_BYTES_MAX: usize = 2 << 10;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Reading without waiting stops once the buffer holds at least this many bytes.
 const STEP_BYTES_MAX: usize = 1 << 20;
 /// Maximum frame size before `frame_max` is negotiated. A login may carry a long token.
@@ -67,6 +72,26 @@ impl Input {
 
     /// Waits for more bytes. Cancel safe.
     pub(super) async fn fill(&mut self) -> io::Result<()> {
+        let read = loop {
+            self.resize_buffer();
+            let read = self.reader.read_buf(&mut self.buffer);
+            if self.read_size <= IDLE_READ_BYTES_MAX {
+                break read.await?;
+            }
+            match timeout(IDLE_TIMEOUT, read).await {
+                Ok(read) => break read?,
+                Err(_) => self.read_size = READ_BYTES_MIN,
+            }
+        };
+        if read == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        self.read_size = (read * 2).max(self.read_size / 2).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
+        Ok(())
+    }
+
+    /// Removes the consumed bytes, and makes room for the next read.
+    fn resize_buffer(&mut self) {
         self.buffer.drain(..std::mem::take(&mut self.start));
         let needed = self.buffer.len() + self.read_size;
         if self.buffer.capacity() > needed * 4 {
@@ -74,13 +99,7 @@ impl Input {
         }
         self.buffer.reserve_exact(self.read_size);
         if self.share.bytes() != self.buffer.capacity() {
-            self.share = self.memory.force_reserve(self.buffer.capacity());
+            self.share = self.memory.force_reserve_lasting(self.buffer.capacity());
         }
-        let read = self.reader.read_buf(&mut self.buffer).await?;
-        if read == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        self.read_size = (read * 2).max(self.read_size / 2).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
-        Ok(())
     }
 }

@@ -90,7 +90,7 @@ impl Limits {
         } else if bytes <= SMALL_BYTES {
             Purpose::Small
         } else {
-            Purpose::Open
+            Purpose::Request
         }
     }
 }
@@ -260,7 +260,7 @@ impl PartialMessage {
     fn grow(&mut self, more: usize) -> bool {
         let is_small = self.purpose == Purpose::Small;
         let grows_large = is_small && self.share.bytes() + more > SMALL_BYTES;
-        let purpose = if grows_large { Purpose::Open } else { self.purpose };
+        let purpose = if grows_large { Purpose::Request } else { self.purpose };
         let grown = self.share.grow(more, purpose);
         if grown {
             self.reserved += more;

@@ -317,7 +317,7 @@ impl RequestReader {
         first: bool,
     ) -> Result<Share, CloseReason> {
         if purpose == Purpose::Small {
-            return Ok(self.memory.force_reserve(bytes * DECODED_SIZE_FACTOR));
+            return Ok(self.memory.force_reserve_lasting(bytes * DECODED_SIZE_FACTOR));
         }
         let mut retries = 0;
         loop {

@@ -45,8 +45,8 @@ impl MailboxSender {
     fn put(&self, reply: ReplyMessage) -> Result<(), Error> {
         let headers: usize = reply.headers.iter().map(super::header_bytes).sum();
         let bytes = REPLY_BYTES + reply.body.len() + headers;
-        let share = self.memory.try_reserve(bytes, Purpose::Open);
-        let share = share.ok_or_else(|| self.memory.limit_error(bytes, Purpose::Open))?;
+        let share = self.memory.try_reserve(bytes, Purpose::Request);
+        let share = share.ok_or_else(|| self.memory.limit_error(bytes, Purpose::Request))?;
         self.replies.try_send((reply, share)).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => {
                 Error::throttled("unread replies per caller", MAILBOX_REPLIES_MAX, 100)
