@@ -12,6 +12,7 @@
 //! * `serve`: handlers for the proposals and reads of other nodes
 //! * `machine`, `catalog`, `hub`: the replicas' state machines, and change notifications
 //! * `catalog_sync`, `catalog_lease`: keeping the catalog current on all nodes; `retry`: retries
+//! * `declarations`: the limit on clients' concurrent catalog changes
 //! * `tasks`: supervised tasks; `leadership`: their work on led shards; `backoff`: retry delays
 //! * [`memory`], `budget`, `read_limits`: memory limits for clients; [`options`]: settings
 //! * [`batch`]: building record batches; `batch_cache`: partly read ones
@@ -37,6 +38,7 @@ mod catalog_sync;
 mod claim;
 mod commands;
 pub mod dead_letter_targets;
+mod declarations;
 pub mod discards;
 mod erasure;
 pub mod error;
@@ -71,6 +73,7 @@ pub use self::backoff::Backoff;
 pub use self::budget::{Budget, Share};
 pub use self::catalog::{CatalogCopy, PartitionLocation};
 pub use self::claim::Claim;
+pub use self::declarations::DeclarationTurn;
 pub use self::error::{Code, Error, Kind};
 pub use self::gaps::BatchGaps;
 pub use self::hub::{ChangeHub, PartitionWatch};

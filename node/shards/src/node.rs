@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use crate::budget::{Budget, Share};
 use crate::catalog::CatalogCopy;
 use crate::catalog_lease::LeaseTable;
+use crate::declarations::Declarations;
 use crate::discards::Discards;
 use crate::error::Error;
 use crate::hub::ChangeHub;
@@ -88,6 +89,7 @@ pub struct Node {
     /// The node's copy of the catalog.
     pub catalog: Arc<CatalogCopy>,
     pub(crate) leases: LeaseTable,
+    pub(crate) declarations: Declarations,
     /// Wakes tasks that wait for partition changes.
     pub hub: Arc<ChangeHub>,
     /// Routes requests to the leader of each shard.
@@ -183,6 +185,7 @@ impl Node {
             raft,
             catalog,
             leases: LeaseTable::new(),
+            declarations: Declarations::new(),
             hub,
             router: Router::new(routing, supervisor.clone()),
             writes: Budget::new(options.produce.in_flight_bytes_max),

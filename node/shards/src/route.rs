@@ -54,7 +54,7 @@ pub enum Routing {
     /// Fail with [`Kind::NotLeader`] and a leader hint.
     LeaderOnly,
     /// Only for fetches: read this node's replica if it keeps up with its leader, and otherwise
-    /// fail like [`LeaderOnly`](Self::LeaderOnly).
+    /// forward the request.
     Replica,
 }
 
