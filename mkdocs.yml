@@ -122,6 +122,7 @@ nav:
       - runbooks/mixed-versions.md
       - runbooks/node-down.md
       - runbooks/node-not-ready.md
+      - runbooks/unfit-node.md
       - runbooks/old-transactions.md
       - runbooks/panic.md
       - runbooks/shards-without-leader.md

@@ -83,6 +83,15 @@ groups:
             {{ if lt $value 0.0 }}has no metrics in Prometheus{{ else }}is running but not ready{{ end }}
           runbook_url: docs/runbooks/node-not-ready.md
 
+      # The cluster has moved work away from the node, so no other alert may fire.
+      - alert: KontikiNodeUnfit
+        expr: kontiki_node_unfit == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Node {{ or $labels.pod $labels.instance }} cannot do its work: {{ $labels.problem }}'
+          runbook_url: docs/runbooks/unfit-node.md
+
       # An election takes one or two seconds. A node that has just started may report no shards yet.
       - alert: KontikiShardsWithoutLeader
         expr: |

@@ -193,6 +193,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'kontiki_node_unfit{instance="a", problem="slow_node"}', values: 1x20}
+      - {series: 'kontiki_node_unfit{instance="b", problem="link_down"}', values: 0x10 1x10}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: KontikiNodeUnfit
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, problem: slow_node}
+            exp_annotations:
+              summary: 'Node a cannot do its work: slow_node'
+              runbook_url: docs/runbooks/unfit-node.md
+
+  - interval: 1m
+    input_series:
       - {series: 'kontiki_raft_clock_offset_seconds{instance="a"}', values: -1.1x20}
       - {series: 'kontiki_raft_clock_offset_seconds{instance="b"}', values: -0.9x20}
     alert_rule_test:
