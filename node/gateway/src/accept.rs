@@ -231,6 +231,9 @@ impl Acceptor {
 
     /// Accepts the next connection that is within the limits, without performing its handshake.
     pub async fn accept(&mut self) -> PendingConnection {
+        // Let earlier handshakes and the node's own work run first. On an overloaded node, further
+        // clients then wait in the kernel's backlog, where their timeouts have not started.
+        tokio::task::yield_now().await;
         loop {
             let (stream, from, close) = match self.listener.accept().await {
                 Ok(accepted) => accepted,

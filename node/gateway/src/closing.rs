@@ -4,11 +4,31 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, ToSocketAddrs};
 use tokio::sync::{oneshot, watch};
 
 /// The interval between attempts to bind the port again.
 const BIND_RETRY: Duration = Duration::from_secs(1);
+
+/// The number of connections that can wait to be accepted, unless `net.core.somaxconn` is lower.
+/// Tokio's default of 128 overflows when the clients of a failed node reconnect.
+const BACKLOG: u32 = 16_384;
+
+/// Listens on the first address that can be bound.
+async fn listen(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
+    let bind = |address: SocketAddr| {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(BACKLOG)
+    };
+    let unresolved = io::Error::new(io::ErrorKind::InvalidInput, "the host name has no address");
+    let mut bound = Err(unresolved);
+    for address in tokio::net::lookup_host(address).await? {
+        bound = bound.or_else(|_| bind(address));
+    }
+    bound
+}
 
 /// Resolves to `Ok` when the connection must close.
 pub(crate) type CloseSignal = oneshot::Receiver<()>;
@@ -25,7 +45,7 @@ pub(crate) struct ClosableListener {
 
 impl ClosableListener {
     pub(crate) async fn bind(address: &str) -> io::Result<Self> {
-        let socket = TcpListener::bind(address).await?;
+        let socket = listen(address).await?;
         let (address, closed) = (socket.local_addr()?, watch::channel(false).1);
         Ok(Self { socket: Some(socket), address, closed, connections: Vec::new() })
     }
@@ -63,7 +83,7 @@ impl ClosableListener {
 
     async fn reopen(&mut self) -> io::Result<()> {
         wait_for_value(&mut self.closed, false).await;
-        match TcpListener::bind(self.address).await {
+        match listen(self.address).await {
             Ok(socket) => {
                 self.socket = Some(socket);
                 Ok(())

@@ -37,8 +37,6 @@ use crate::wire::fields::estimated_size;
 use crate::wire::frame::FrameKind;
 use crate::wire::method::{self as methods, Fault};
 
-/// Time limit of the handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for channels to store pending publishes and requeue unacknowledged messages.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(40);
 /// Time limit for the client to read the last frames and respond to `connection.close`.
@@ -98,10 +96,9 @@ fn start(
 
 async fn serve(gateway: Arc<Gateway>, peer: PeerInfo, mut input: Input, mut writer: Writer) {
     let handshake = Box::pin(handshake::run(&gateway, &peer, &mut input, &mut writer));
-    let end = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
-        Ok(Ok(opened)) => run(&gateway, opened, &mut input, &mut writer).await,
-        Ok(Err(end)) => end,
-        Err(_) => Termination::Lost("handshake timed out".to_owned()),
+    let end = match handshake.await {
+        Ok(opened) => run(&gateway, opened, &mut input, &mut writer).await,
+        Err(end) => end,
     };
     let from = peer.remote_address();
     match &end {
@@ -149,6 +146,7 @@ async fn run(
     };
     drop(interruption);
     conn.ended_by.get_or_init(|| by);
+    conn.host().begin_closing();
     let finish = async {
         let finished = timeout(DRAIN_TIMEOUT, channels.close()).await.is_ok();
         conn.host().close().await;

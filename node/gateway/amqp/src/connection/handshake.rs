@@ -1,5 +1,7 @@
 //! The connection handshake: protocol header, `start`, `tune` and `open`.
 
+use std::time::Duration;
+
 use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::connection::{AMQPMethod as Method, TuneOk};
 use amq_protocol::types::{AMQPValue, FieldTable};
@@ -19,6 +21,9 @@ use crate::{Gateway, Options};
 
 /// Minimum `frame_max` allowed by the specification.
 const FRAME_BYTES_MIN: u32 = 4_096;
+/// Time limit for each step of the client. The node's own delays do not count, so that an
+/// overloaded node disconnects no one.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const OPEN: MethodId = (10, 40);
 
 const CAPABILITIES: [&str; 9] = [
@@ -48,7 +53,7 @@ pub(super) async fn run(
     writer: &mut Writer,
 ) -> Result<HandshakeResult, Termination> {
     let Gateway { broker, options, listener, registry, .. } = gateway;
-    if input.protocol_header().await? != *PROTOCOL_HEADER {
+    if client_step(input.protocol_header()).await?? != *PROTOCOL_HEADER {
         writer.write_all(PROTOCOL_HEADER).await?;
         return Err(Termination::Lost(
             "unsupported protocol header, expected AMQP 0-9-1".to_owned(),
@@ -61,7 +66,13 @@ pub(super) async fn run(
     };
     peer.set_client_name(|| client_name(&start.client_properties));
     let authenticator = broker.authenticator().with_protocol(listener.protocol.name());
-    let (identity, user) = match login::authenticate(&authenticator, peer, &offered, &start).await {
+    let login = tokio::select! {
+        biased;
+        login = login::authenticate(&authenticator, peer, &offered, &start) => login,
+        // Do not hash the password of a client that has given up.
+        Err(error) = input.fill() => return Err(error.into()),
+    };
+    let (identity, user) = match login {
         Ok(authenticated) => authenticated,
         Err(rejection)
             if has_capability(&start.client_properties, "authentication_failure_close") =>
@@ -173,7 +184,16 @@ pub(super) async fn send(writer: &mut Writer, method: &AMQPClass) -> std::io::Re
     writer.flush().await
 }
 
+async fn client_step<T>(step: impl Future<Output = T>) -> Result<T, Termination> {
+    let done = tokio::time::timeout(STEP_TIMEOUT, step).await;
+    done.map_err(|_| Termination::Lost("handshake timed out".to_owned()))
+}
+
 async fn read_method(input: &mut Input) -> Result<Method, Termination> {
+    client_step(next_method(input)).await?
+}
+
+async fn next_method(input: &mut Input) -> Result<Method, Termination> {
     loop {
         let Some(frame) = input.frame()? else {
             input.fill().await?;
