@@ -1,9 +1,10 @@
 //! Point-in-time copies of all shards, for a backup.
 //!
-//! Each leader [pauses](RaftNode::hold) writes to its shard, waits until pending commands are
-//! applied, and takes a storage snapshot. No shard is [resumed](HeldShard::release) until all are
-//! paused, so all copies show the same moment. Resuming fails if the pause timed out or the leader
-//! changed.
+//! Each leader [pauses](RaftNode::hold) the proposals of its shard. Once all are paused, each takes
+//! a storage snapshot and [resumes](HeldShard::release). A write in any copy was thus proposed
+//! before the first snapshot, so the copies also have every write that had completed by then.
+//! Entries in flight need not complete, which can take seconds on a full link. Resuming fails if
+//! the pause timed out or the leader changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ pub struct HeldShard {
     shard: Shard,
     term: u64,
     hold: HoldGuard,
-    copy: ShardCopy,
+    node: RaftNode,
 }
 
 struct HoldGuard {
@@ -86,20 +87,17 @@ impl RaftNode {
     /// pause ends at `until` at the latest.
     ///
     /// # Errors
-    /// This node is not the leader, or the deadline has passed.
-    pub async fn hold(&self, id: ShardId, until: Instant) -> Result<HeldShard, HoldError> {
+    /// This node is not the leader, or the shard is already paused.
+    pub fn hold(&self, id: ShardId, until: Instant) -> Result<HeldShard, HoldError> {
         let shard = self.shard(id).ok_or(ReadError::NotLeader { leader: None })?;
         let role = shard.role();
         if !role.ready || shard.has_failed() {
             return Err(ReadError::NotLeader { leader: role.leader }.into());
         }
         let submitter = shard.0.submitter.clone();
-        let number = submitter.hold(until).await.ok_or(HoldError::Timeout(id))?;
+        let number = submitter.pause(until).ok_or(HoldError::Timeout(id))?;
         let hold = HoldGuard { submitter, number };
-        let staging = &self.0.staging;
-        let (live, payloads) = (staging.live(id)?, Arc::clone(&staging.payloads));
-        let copy = ShardCopy { live, payloads, part_bytes: self.0.options.snapshot_part_bytes };
-        Ok(HeldShard { shard, term: role.term, hold, copy })
+        Ok(HeldShard { shard, term: role.term, hold, node: self.clone() })
     }
 }
 
@@ -110,14 +108,18 @@ impl HeldShard {
         self.shard.id()
     }
 
-    /// Resumes writes to the shard. Returns the copy of its state that was taken while writes were
-    /// [paused](RaftNode::hold).
+    /// Copies the shard's state, and resumes its [paused](RaftNode::hold) writes.
     ///
     /// # Errors
     /// Fails if the pause had already timed out or this node lost leadership, because the copy may
     /// then be out of date.
     pub async fn release(self) -> Result<ShardCopy, HoldError> {
-        let Self { shard, term, hold, copy } = self;
+        let Self { shard, term, hold, node } = self;
+        // A follower may already have shown clients an entry that this replica has yet to apply.
+        shard.read_barrier().await?;
+        let staging = &node.0.staging;
+        let (live, payloads) = (staging.live(shard.id())?, Arc::clone(&staging.payloads));
+        let copy = ShardCopy { live, payloads, part_bytes: node.0.options.snapshot_part_bytes };
         if !hold.submitter.end_hold(hold.number) {
             return Err(HoldError::Timeout(shard.id()));
         }

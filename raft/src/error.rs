@@ -48,6 +48,9 @@ pub enum ProposeError {
         /// The maximum size in bytes.
         limit: usize,
     },
+    /// The command waited beyond its expiry. It was not proposed.
+    #[error("the command expired before it could be proposed")]
+    Expired,
     /// The node is stopping. The command was not proposed.
     #[error("this node is stopping")]
     Stopping,

@@ -60,6 +60,8 @@ pub enum Mutant {
     HeartbeatsBehindEntries,
     /// A leader keeps sending heartbeats although its data connections deliver nothing.
     LeadWithoutReplication,
+    /// A leader proposes a write that it has reported as dropped.
+    ProposeDroppedWrite,
     /// A failed read of stored data is not treated as corruption. Implemented only by the simulated
     /// disk.
     #[cfg(feature = "mutants")]

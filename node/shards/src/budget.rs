@@ -17,8 +17,16 @@ impl Budget {
         Arc::new(Self { used: AtomicUsize::new(0), limit })
     }
 
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn limit(&self) -> usize {
+        self.limit
+    }
+
     pub(crate) fn is_half_free(&self) -> bool {
-        self.used.load(Ordering::Relaxed) <= self.limit / 2
+        self.used() <= self.limit / 2
     }
 
     /// Reserves bytes until the returned value is dropped; `None` if that exceeds the limit. If

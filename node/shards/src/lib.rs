@@ -66,6 +66,7 @@ pub mod validation;
 pub mod validator;
 mod wall_time;
 pub mod wire;
+mod write_window;
 
 pub use kontiki_boxed::boxed;
 
@@ -85,5 +86,8 @@ pub use self::options::{InvalidOption, Options};
 pub use self::read::ReadHandler;
 pub use self::read_limits::{ReadLimits, ReadReservation, WaitPermit};
 pub use self::retry::{RetryOutcome, RetryPolicy};
-pub use self::route::{ProposalFuture, ProposeOptions, QuorumShortfall, Retries, Router, Routing};
+pub use self::route::{
+    Admission, ProposalFuture, ProposeOptions, QuorumShortfall, Retries, Router, Routing,
+};
 pub use self::tasks::{Tasks, spawn_for_request, task_output};
+pub use self::write_window::{WriteSlot, WriteWindow};

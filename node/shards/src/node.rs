@@ -187,7 +187,7 @@ impl Node {
             leases: LeaseTable::new(),
             declarations: Declarations::new(),
             hub,
-            router: Router::new(routing, supervisor.clone()),
+            router: Router::new(routing, options.produce.in_flight_bytes_max, supervisor.clone()),
             writes: Budget::new(options.produce.in_flight_bytes_max),
             reads: ReadLimits::new(&options.fetch, reads_waiting.clone(), &memory),
             memory,

@@ -1,4 +1,5 @@
-//! Routes proposals and reads to the leader of a shard. Proposals keep the order of the calls.
+//! Routes proposals and reads to the leader of a shard. Proposals keep the order of the calls,
+//! except that others overtake the writes that an overloaded shard holds ([`admission`]).
 //!
 //! Each shard has a [`Pipeline`] that sends proposals to its leader, either locally or over a
 //! stream to the leader's node ([`link`]). It resends refused proposals in their original order,
@@ -8,6 +9,7 @@
 //! ([`Retries::Safe`]), and the others fail with an [unknown outcome](Kind::Unknown). While a shard
 //! has no quorum ([`quorum`]), no proposals are appended to its log.
 
+mod admission;
 mod cadence;
 mod connections;
 mod leaders;
@@ -32,6 +34,8 @@ use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub use self::admission::Admission;
+use self::admission::Backlog;
 use self::connections::{Connection, Connections};
 use self::link::Peers;
 use self::pipeline::Pipeline;
@@ -72,13 +76,21 @@ pub struct ProposeOptions {
     pub retries: Retries,
     /// If the shard has no quorum, the request waits for one until this time, and then fails.
     pub quorum_deadline: Instant,
+    /// The treatment of a proposal while its shard is overloaded.
+    pub admission: Admission,
 }
 
 impl ProposeOptions {
     /// Returns the default options: forward to the leader, and wait until the command is applied.
     pub fn applied_by(deadline: Instant) -> Self {
         let (routing, brings, retries) = (Routing::Forward, None, Retries::Unsafe);
-        Self { deadline, routing, brings, retries, quorum_deadline: deadline }
+        let admission = Admission::Immediate;
+        Self { deadline, routing, brings, retries, quorum_deadline: deadline, admission }
+    }
+
+    /// Sets the treatment of the proposal while its shard is overloaded.
+    pub fn with_admission(self, admission: Admission) -> Self {
+        Self { admission, ..self }
     }
 
     /// Makes the request fail immediately if the shard has no quorum, instead of waiting for one.
@@ -123,6 +135,7 @@ struct Inner {
     quorums: Quorums,
     /// The number of proposals that wait for a leader.
     waiting: Arc<Budget>,
+    backlog: Backlog,
     stopping: AtomicBool,
     supervisor: Supervisor,
 }
@@ -138,13 +151,14 @@ pub struct Start {
 }
 
 impl Router {
-    pub(crate) fn new(start: Start, supervisor: Supervisor) -> Self {
+    pub(crate) fn new(start: Start, held_bytes_max: usize, supervisor: Supervisor) -> Self {
         let Start { raft, catalog, dialer, queues, options, random } = start;
         let [_, _, _, _, _, _, _, _, sender @ ..] = random;
         Self(Arc::new(Inner {
             node: raft.node(),
             connections: Connections::new(Arc::clone(&dialer), options.clone()),
             waiting: Budget::new(options.waiting_max),
+            backlog: Backlog::new(held_bytes_max),
             raft,
             catalog,
             dialer,
@@ -170,7 +184,7 @@ impl Router {
     }
 
     /// Proposes a command. Commands reach the shard in the order of the calls, even before the
-    /// returned future is polled.
+    /// returned future is polled. [`Admission::Immediate`] ones may overtake the others.
     pub fn propose(
         &self,
         shard: ShardId,

@@ -11,6 +11,7 @@ use kontiki_proto::node::{
     BarrierRequest, BarrierResponse, Failure, ProposeRequest, ProposeResponse, ReadRequest,
     ReadResponse, propose_request,
 };
+use kontiki_raft::Expiry;
 use kontiki_state::queue::{self, ConsumerWakeup};
 use kontiki_state::shard::{self, Envelope};
 use kontiki_storage::id::{NodeId, PartitionId, ShardId};
@@ -189,7 +190,11 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
             return Box::pin(std::future::ready(rejected(&error)));
         }
     }
-    let pending = replica.submit(request.command, request.payloads);
+    let expiry = envelope.filter(|_| request.expiry_ms > 0).map(|_| Expiry {
+        at: Instant::now() + Duration::from_millis(request.expiry_ms.into()),
+        kept_bytes: request.command.len() - command.len(),
+    });
+    let pending = replica.submit_until(request.command, request.payloads, expiry);
     if let Some(envelope) = envelope.filter(|_| pending.is_throttled()) {
         // Otherwise its successors would be replicated, skipped and resent, which adds to the load.
         drop(replica.submit(envelope.wrap(&[]), Vec::new()));

@@ -80,8 +80,8 @@ async fn copy_contains_only_commands_applied_before_the_hold() {
         submit(&shard, number).await.unwrap();
     }
     let until = Instant::now() + Duration::from_secs(60);
-    let held = node.hold(SHARD, until).await.unwrap();
-    let again = node.hold(SHARD, until).await;
+    let held = node.hold(SHARD, until).unwrap();
+    let again = node.hold(SHARD, until);
     assert!(matches!(again, Err(HoldError::Timeout(SHARD))), "only one hold at a time");
     let mut pending = submit(&shard, 4);
     let early = tokio::time::timeout(Duration::from_millis(50), &mut pending).await;
@@ -92,24 +92,35 @@ async fn copy_contains_only_commands_applied_before_the_hold() {
     let space = Space::first(SHARD);
     let second = key::partition(space, PartitionId(2));
     assert_eq!(numbers(&copy, key::strip_space(&second)), [3]);
-    drop(node.hold(SHARD, until).await.unwrap());
+    drop(node.hold(SHARD, until).unwrap());
     submit(&shard, 5).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn expired_hold_resumes_commands_and_invalidates_the_copy() {
     let (node, shard) = leader().await;
-    let held = node.hold(SHARD, Instant::now() + Duration::from_millis(50)).await.unwrap();
+    let held = node.hold(SHARD, Instant::now() + Duration::from_millis(50)).unwrap();
     // Writes are paused for the copy, so this command completes only once the pause has timed out.
     submit(&shard, 1).await.unwrap();
     assert!(matches!(held.release().await, Err(HoldError::Timeout(SHARD))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_does_not_wait_for_the_entries_on_a_full_link() {
+    let nodes = tests::pipes::cluster(3).await;
+    nodes[0].set_rates(tests::pipes::UNLIMITED, 500_000);
+    let pending = nodes[0].shard.submit("x".into(), vec![vec![7; 2_000_000].into()]);
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    let held = nodes[0].raft.hold(nodes[0].shard.id(), Instant::now() + Duration::from_secs(1));
+    held.unwrap().release().await.unwrap();
+    pending.await.unwrap();
 }
 
 #[tokio::test]
 async fn only_a_leader_can_hold_a_shard() {
     let (node, _) = leader().await;
     let until = Instant::now() + Duration::from_secs(60);
-    let missing = node.hold(ShardId(2), until).await;
+    let missing = node.hold(ShardId(2), until);
     assert!(matches!(missing, Err(HoldError::Leader(ReadError::NotLeader { .. }))));
 }
 
@@ -119,7 +130,7 @@ async fn a_part_is_unchanged_after_segment_compaction_has_moved_its_payloads() {
     cluster.store(0..100, PAYLOAD_BYTES).await;
     let copy = async || {
         let until = Instant::now() + Duration::from_secs(30);
-        cluster.nodes[0].hold(SHARD, until).await.unwrap().release().await.unwrap()
+        cluster.nodes[0].hold(SHARD, until).unwrap().release().await.unwrap()
     };
     // The range includes the replica's `applied` row, which every entry changes.
     let keys = KeyRange::prefix(&[]).before(key::strip_space(&row_key(Space::first(SHARD), 5)));

@@ -3,6 +3,7 @@
 //! lease has lapsed, commands stay in the queue, because openraft would refuse them.
 
 mod admission;
+mod expiry;
 mod window;
 
 use std::future::Future;
@@ -22,6 +23,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 pub(crate) use self::admission::Admission;
+pub use self::expiry::Expiry;
 use self::window::{Slot, Window};
 use super::read::QuorumContact;
 use super::{CallbackResponder, Progress, Shard};
@@ -69,6 +71,7 @@ type Callback = Box<dyn FnOnce(Outcome) + Send>;
 /// The caller of a queued or in-flight command.
 struct CommandWaiter {
     size: usize,
+    expiry: Option<Expiry>,
     callback: Option<Callback>,
     admission: Arc<Admission>,
 }
@@ -97,6 +100,8 @@ struct CommandQueue {
     waiters: Vec<CommandWaiter>,
     bytes: usize,
     closed: bool,
+    /// No queued command expires before this time.
+    expires_at: Option<Instant>,
     /// If proposing commands is paused, the id of the pause and the time at which it ends.
     held: Option<(u64, Instant)>,
     holds: u64,
@@ -187,6 +192,7 @@ impl Submitter {
         command: Bytes,
         payloads: Vec<Bytes>,
         sequence: &mut Sequence,
+        expiry: Option<Expiry>,
         callback: Callback,
     ) -> Result<(), ProposeError> {
         if progress.has_failed() {
@@ -214,7 +220,8 @@ impl Submitter {
         self.0.admission.admit(size, has_payloads)?;
         let admission = self.0.admission.clone();
         queue.commands.push(command);
-        queue.waiters.push(CommandWaiter { size, callback: Some(callback), admission });
+        queue.waiters.push(CommandWaiter { size, expiry, callback: Some(callback), admission });
+        queue.note_expiry(expiry);
         queue.bytes += size;
         drop(queue);
         self.0.wake.notify_one();
@@ -248,21 +255,23 @@ impl Submitter {
         }
     }
 
-    /// Stops proposing commands, until the time `until` at the latest, and waits for the in-flight
-    /// entries. Returns an id for this pause; `None` if the wait times out or a pause is already in
-    /// effect.
-    pub(crate) async fn hold(&self, until: Instant) -> Option<u64> {
-        let hold = {
-            let mut queue = self.lock();
-            if queue.closed || queue.held.is_some_and(|(_, end)| Instant::now() < end) {
-                return None;
-            }
-            queue.holds += 1;
-            queue.held = Some((queue.holds, until));
-            queue.holds
-        };
+    /// Stops proposing commands, until the time `until` at the latest. Returns an id for this
+    /// pause; `None` if one is already in effect.
+    pub(crate) fn pause(&self, until: Instant) -> Option<u64> {
+        let mut queue = self.lock();
+        if queue.closed || queue.held.is_some_and(|(_, end)| Instant::now() < end) {
+            return None;
+        }
+        queue.holds += 1;
+        queue.held = Some((queue.holds, until));
         // Wake the task that proposes commands, so that it sets a timer for the end of the pause.
         self.0.wake.notify_one();
+        Some(queue.holds)
+    }
+
+    /// Like [`Self::pause`], and waits for the in-flight entries. `None` if that times out.
+    pub(crate) async fn hold(&self, until: Instant) -> Option<u64> {
+        let hold = self.pause(until)?;
         loop {
             let idle = self.0.idle.notified();
             if self.lock().window.entries() == 0 {
@@ -355,6 +364,7 @@ impl Submitter {
         loop {
             let is_leased = self.wait_for_lease(&shard).await;
             let (held, now) = (self.hold_deadline(), Instant::now());
+            let expires_at = self.drop_expired(now);
             let due = if is_leased && held.is_none() { self.entry_due(now) } else { None };
             if due.is_some_and(|due| due <= now)
                 && let Some((commands, entry)) = self.take()
@@ -375,7 +385,7 @@ impl Submitter {
             if self.lock().closed {
                 return;
             }
-            let wake_at = due.unwrap_or(now + self.0.lease).min(now + self.0.lease);
+            let wake_at = due.into_iter().chain(expires_at).fold(now + self.0.lease, Instant::min);
             let woken = async {
                 tokio::select! {
                     biased;
@@ -512,15 +522,25 @@ fn propose_error(error: &ClientWriteError<Types>) -> ProposeError {
 impl Shard {
     /// Queues a command with its payloads. Commands enter the log in call order.
     pub fn submit(&self, command: Bytes, payloads: Vec<Bytes>) -> Pending {
+        self.submit_until(command, payloads, None)
+    }
+
+    /// Like [`Self::submit`], for a command that may expire.
+    pub fn submit_until(
+        &self,
+        command: Bytes,
+        payloads: Vec<Bytes>,
+        at: Option<Expiry>,
+    ) -> Pending {
         let (sender, receiver) = oneshot::channel();
         // The caller may have dropped its future.
         let callback = move |outcome| drop(sender.send(outcome));
-        let queued = self.submit_in(&mut Sequence::default(), command, payloads, callback);
+        let queued = self.submit_in(&mut Sequence::default(), command, payloads, at, callback);
         Pending(queued.map(|()| receiver))
     }
 
-    /// Like [`Self::submit`], for the next command of a sequence. Another task passes the outcome
-    /// to `callback`, which must not block.
+    /// Like [`Self::submit_until`], for the next command of a sequence. Another task passes the
+    /// outcome to `callback`, which must not block.
     ///
     /// # Errors
     /// The command was not queued, and `callback` is not called.
@@ -529,9 +549,11 @@ impl Shard {
         sequence: &mut Sequence,
         command: Bytes,
         payloads: Vec<Bytes>,
+        expiry: Option<Expiry>,
         callback: impl FnOnce(Outcome) + Send + 'static,
     ) -> Result<(), ProposeError> {
-        self.0.submitter.submit(&self.0.progress, command, payloads, sequence, Box::new(callback))
+        let callback = Box::new(callback);
+        self.0.submitter.submit(&self.0.progress, command, payloads, sequence, expiry, callback)
     }
 
     /// Records how many followers are low on disk space; pass 0 if the other replicas form a

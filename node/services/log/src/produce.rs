@@ -18,7 +18,9 @@ pub use kontiki_records::{Compression, partition_for_key};
 use kontiki_shards::headers::reserved;
 use kontiki_shards::moves::{AppendRequest, PendingAppend};
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, PartitionLocation, ProposeOptions, Retries, Routing, Share};
+use kontiki_shards::{
+    Admission, Error, PartitionLocation, ProposeOptions, Retries, Routing, Share,
+};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{self, Append, BatchAppendReply, BatchHeader};
 use kontiki_state::settings::{Settings, TimestampType};
@@ -265,13 +267,10 @@ impl Log {
             self.check_in_sync(location.shard, in_sync_min, lagging).map_err(with_partition)?;
         let batch = self.checked_batch(kafka, data, &settings, requires_keys, validated, semantics);
         let batch = batch.map_err(with_partition)?;
-        let proposed = self.propose_batch(
-            location,
-            &name.topic,
-            batch,
-            ProposeOptions { routing, ..ProposeOptions::applied_by(deadline) },
-            semantics,
-        );
+        // Without a response, no client would retry a write that is dropped early.
+        let admission = if acks == Acks::None { Admission::Queued } else { Admission::Expiring };
+        let options = ProposeOptions { routing, admission, ..ProposeOptions::applied_by(deadline) };
+        let proposed = self.propose_batch(location, &name.topic, batch, options, semantics);
         let name = name.clone();
         Ok(PartitionWrite::InFlight { proposed, acks, semantics, name, required, _guard: None })
     }
@@ -296,7 +295,7 @@ impl Log {
             None,
             semantics,
         )?;
-        let options = ProposeOptions::applied_by(deadline);
+        let options = ProposeOptions::applied_by(deadline).with_admission(Admission::Expiring);
         let proposed = self.propose_batch(location, &name.topic, batch, options, semantics);
         Ok(PartitionWrite::InFlight {
             proposed,

@@ -3,6 +3,7 @@
 
 mod window;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -369,14 +370,20 @@ impl SendCall {
         u32::try_from(self.records.len()).expect("bounded")
     }
 
-    /// Returns the call if it may be proposed. Fails it if it is too late, or if it would overtake
-    /// an earlier message that its gateway will retry.
-    fn start(self, queues: &Queues, location: PartitionLocation, now: Instant) -> Option<Self> {
+    /// Returns the call if it may be proposed. Fails it if its commit, which is expected to take
+    /// `time`, is too late, or if it would overtake an earlier message that its gateway will retry.
+    fn start(
+        self,
+        queues: &Queues,
+        location: PartitionLocation,
+        time: Range<Instant>,
+    ) -> Option<Self> {
         let allowed = match &self.position {
-            _ if !self.claim.take() || self.deadline <= now => {
+            _ if !self.claim.take() || self.deadline <= time.start => {
                 Err(queues.node.router.no_leader(location.shard))
             }
             Some(position) => position.attempt.check(Some(location.topic), position.number),
+            None if self.deadline <= time.end => Err(Error::expired(location.shard)),
             None => Ok(()),
         };
         let Err(error) = allowed else { return Some(self) };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, ProposeOptions, Retries};
+use kontiki_shards::{Admission, Code, Error, Kind, PartitionLocation, ProposeOptions, Retries};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{
     Attributes, Command, ConsumerWakeup, Enqueue, EnqueueReply, Predecessor, Reply, Write,
@@ -73,8 +73,12 @@ impl Queues {
     ) -> PendingWrite {
         let deadline = calls.iter().map(|call| call.deadline).max();
         let (deadline, count) = (deadline.unwrap_or_else(Instant::now), writes.len());
+        // A gateway that retries for its client has no deadline to meet.
+        let is_retried = calls.iter().any(|call| call.position.is_some());
+        let admission = if is_retried { Admission::Queued } else { Admission::Expiring };
+        let options = ProposeOptions::applied_by(deadline).with_admission(admission);
         if count == 0 || !self.node.supports(FeatureLevel::IDEMPOTENT_PUBLISH) {
-            let propose = |(write, payload)| self.write_plain(location, write, payload, deadline);
+            let propose = |(write, payload)| self.write_plain(location, write, payload, options);
             let reply = join_all(writes.into_iter().map(propose)).map(Ok).boxed();
             return PendingWrite { reply, repeatable: None, count };
         }
@@ -87,7 +91,7 @@ impl Queues {
             writes,
             predecessor,
         };
-        let reply = self.write_once(location, command.clone(), payloads.clone(), deadline);
+        let reply = self.write_once(location, command.clone(), payloads.clone(), options);
         PendingWrite { reply, repeatable: Some((command, payloads)), count }
     }
 
@@ -96,9 +100,9 @@ impl Queues {
         location: PartitionLocation,
         command: WriteOnce,
         payloads: Vec<Bytes>,
-        deadline: Instant,
+        options: ProposeOptions,
     ) -> BoxFuture<'static, WriteReply> {
-        let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
+        let options = options.with_retries(Retries::Safe);
         let shard = self.node.shard_of(location.partition, location.shard);
         let reply =
             self.node.call_queue_with(shard, Command::WriteOnce(command), payloads, options);
@@ -127,9 +131,10 @@ impl Queues {
             self.fail_expired_sends(location);
             // The predecessor may have been given up, and would then cause a refusal each time.
             let command = WriteOnce { predecessor: None, ..command.clone() };
-            let deadline = self.node.default_deadline();
+            let options = ProposeOptions::applied_by(self.node.default_deadline());
+            let options = options.with_admission(Admission::Queued);
             // The failure of a repeat says nothing about the first proposal.
-            match self.write_once(location, command, payloads.clone(), deadline).await {
+            match self.write_once(location, command, payloads.clone(), options).await {
                 Ok(repeated) => reply = Ok(repeated),
                 Err(error) if error.code == Code::SHARD_HALTED => break,
                 Err(_) => sleep(REPEAT_PAUSE).await,
@@ -155,12 +160,11 @@ impl Queues {
         location: PartitionLocation,
         write: Write,
         payload: Bytes,
-        deadline: Instant,
+        mut options: ProposeOptions,
     ) -> impl Future<Output = Written> + Send + use<> {
-        let mut options = ProposeOptions::applied_by(deadline);
         let command: shard::Command = match write {
             Write::Enqueue(enqueue) => {
-                options.retries = self.plain_retries(&enqueue, deadline);
+                options.retries = self.plain_retries(&enqueue, options.deadline);
                 options.brings =
                     Some(ConsumerWakeup::Messages(enqueue.queue, enqueue.header.record_count));
                 Command::Enqueue(enqueue).into()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_shards::{Code, Error, Kind, ProposeOptions, Retries};
+use kontiki_shards::{Admission, Code, Error, Kind, ProposeOptions, Retries};
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{Command, Decider, Reply, Step, StepReply, Transaction};
@@ -44,7 +44,10 @@ impl Transactions {
         }
         let retries = if command.is_idempotent() { Retries::Safe } else { Retries::Unsafe };
         let options = ProposeOptions::applied_by(deadline).fail_fast().with_retries(retries);
-        let options = ProposeOptions { brings, ..options };
+        // The steps without payloads decide or finish a transaction, or only settle.
+        let admission =
+            if payloads.is_empty() { Admission::Immediate } else { Admission::Expiring };
+        let options = ProposeOptions { brings, admission, ..options };
         self.node.call_transaction_with(shard, command, payloads, options)
     }
 

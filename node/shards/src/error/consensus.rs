@@ -36,12 +36,24 @@ impl Error {
             ProposeError::TooLarge { .. } => {
                 Self::new(Kind::Invalid, Code::BATCH_TOO_LARGE, error.to_string())
             }
+            ProposeError::Expired => Self::expired(shard),
             ProposeError::Stopping => Self::stopping(),
             ProposeError::Unknown => Self::outcome_unknown(&format!("the leader of shard {shard}")),
             ProposeError::Failed { .. } => {
                 Self::new(Kind::Unavailable, Code::SHARD_FAILED, error.to_string())
             }
         }
+    }
+
+    /// Returns the error for a write that was dropped, because it could not finish in time.
+    #[must_use]
+    pub fn expired(shard: ShardId) -> Self {
+        let detail = format!(
+            "shard {shard} is overloaded, and could not store the write before its timeout; the \
+             write was not applied: retry, and reduce the load if this happens often"
+        );
+        let error = Self::new(Kind::Throttled, Code::THROTTLED, detail);
+        Self { retry_after_ms: OVERLOADED_RETRY_MS, ..error }
     }
 
     /// Converts the error of a read from `shard`.

@@ -82,6 +82,7 @@ impl Router {
         // The limits on waiting and on forwarded proposals refuse whatever exceeds them, so they
         // must keep room for the stages that have nothing in flight.
         let has_room = state.window.waiting.is_empty()
+            && state.window.held.is_empty()
             && state.link.as_ref().is_none_or(|link| link.is_half_free())
             && commands < COMMANDS_MAX
             && state.window.round_bytes() < BYTES_MAX;

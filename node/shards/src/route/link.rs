@@ -199,12 +199,14 @@ impl Stream {
         let request = &proposal.request;
         let (correlation_id, command) = window.encode(&request.command);
         let left = request.options.deadline.saturating_duration_since(now);
+        let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1);
         let message = ProposeRequest {
             correlation_id,
             shard: pipeline.shard.0,
             command,
             payloads: request.payloads.clone(),
-            timeout_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1),
+            timeout_ms: millis(left),
+            expiry_ms: request.expiry(now).map_or(0, millis),
             ack: 0,
             brings: request.options.brings.map(wire),
             message_count: match request.options.brings {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_proto::node::ProposeRequest;
-use kontiki_raft::{Sequence, Shard};
+use kontiki_raft::{Expiry, Sequence, Shard};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition;
 use kontiki_state::shard::{Command, Skipped, decode_outcome};
@@ -35,7 +35,8 @@ const RAISE_RETRY: Duration = Duration::from_secs(1);
 pub(super) struct Pipeline {
     pub(super) shard: ShardId,
     state: Mutex<State>,
-    /// Wakes the task when a round is closed, and when its last proposal has left it.
+    /// Wakes the task when a round is closed, when its last proposal has left it, and when a held
+    /// write can be sent.
     wake: Notify,
     /// Whether [`Self::raise_level`] is in progress or has succeeded.
     is_raising: AtomicBool,
@@ -96,7 +97,8 @@ impl Pipeline {
         let window = &mut self.lock().window;
         let before = (window.is_open(), window.is_round_empty());
         change(window);
-        if !window.is_open() && before != (false, window.is_round_empty()) {
+        let has_changed = before != (false, window.is_round_empty());
+        if (!window.is_open() && has_changed) || window.can_release() {
             self.wake.notify_one();
         }
     }
@@ -156,7 +158,8 @@ impl Pipeline {
         state.next_id += 1;
         let (id, term, had_waiting) =
             (state.next_id, target.term, !state.window.waiting.is_empty());
-        let mut proposal = Proposal { id, term, request, responder, shares: [None, None] };
+        let mut proposal =
+            Proposal { id, term, request, responder, shares: [None, None], slot: None };
         let leader = target.leader.filter(|_| target.has_quorum && !state.is_fencing);
         if let Some(leader) = leader.filter(|_| !had_waiting && state.window.is_round_empty()) {
             self.begin_round(router, &mut state, &target, leader);
@@ -207,11 +210,33 @@ impl Pipeline {
         target: &Target,
         mut proposal: Proposal,
     ) {
-        let State { window, link, sequence, leader, .. } = state;
+        let window = &mut state.window;
         if !window.is_open() {
             proposal.shares[0] = router.0.waiting.try_reserve(1);
             return window.defer(proposal);
         }
+        if !window.must_hold(&proposal) {
+            return self.dispatch(router, state, target, proposal);
+        }
+        match router.reserve_held(&proposal.request) {
+            Ok(share) => {
+                proposal.shares[0] = Some(share);
+                window.held.push_back(proposal);
+            }
+            Err(error) => window.resolve(proposal, Err(error)),
+        }
+    }
+
+    /// Passes a proposal of an open round to the stream or the local replica.
+    fn dispatch(
+        self: &Arc<Self>,
+        router: &Router,
+        state: &mut State,
+        target: &Target,
+        mut proposal: Proposal,
+    ) {
+        let State { window, link, sequence, leader, .. } = state;
+        window.admit(&mut proposal);
         let request = &proposal.request;
         if let Some(link) = link.as_ref().filter(|_| request.options.routing == Routing::Forward) {
             return link.send(router, window, proposal);
@@ -222,11 +247,14 @@ impl Pipeline {
         };
         let ((number, command), pipeline) = (window.encode(&request.command), Arc::clone(self));
         let sequence = if window.is_checked { &mut Sequence::default() } else { sequence };
-        let queued =
-            replica.submit_in(sequence, command, request.payloads.clone(), move |result| {
-                let result = result.map_err(|error| Error::propose(pipeline.shard, &error));
-                pipeline.update(|window| window.complete(number, result.map(|done| done.reply)));
-            });
+        let (now, kept_bytes) = (Instant::now(), command.len() - request.command.len());
+        let expiry = request.expiry(now).filter(|_| window.is_checked);
+        let expiry = expiry.map(|within| Expiry { at: now + within, kept_bytes });
+        let payloads = request.payloads.clone();
+        let queued = replica.submit_in(sequence, command, payloads, expiry, move |result| {
+            let result = result.map_err(|error| Error::propose(pipeline.shard, &error));
+            pipeline.update(|window| window.complete(number, result.map(|done| done.reply)));
+        });
         if let Err(error) = queued {
             return window.resolve(proposal, Err(Error::propose(self.shard, &error)));
         }
@@ -291,6 +319,15 @@ impl Pipeline {
             if state.link.as_ref().is_some_and(|link| !link.is_usable(router)) {
                 self.fail_link(state, former, "its connection was lost");
             }
+            if !target.has_quorum && !state.window.held.is_empty() {
+                state.window.close_round();
+            }
+            while let Some(proposal) = state.window.next_held() {
+                self.dispatch(router, state, &target, proposal);
+            }
+            if target.has_quorum && state.window.is_congested() {
+                router.0.backlog.record_congestion();
+            }
         } else if state.window.waiting.is_empty() {
             if state.window.active_at.elapsed() >= CHECK_INTERVAL {
                 state.has_task = false;
@@ -315,6 +352,9 @@ impl Pipeline {
             if target.has_quorum { replica.accepts_requests() } else { replica.role().leads }
         };
         let led_term = target.replica.as_ref().filter(|it| leads(it)).map(|it| it.role().term);
+        if target.has_quorum {
+            window.drop_late(now);
+        }
         let is_open = window.is_open();
         window.fail_unsent(|Proposal { request, responder, term, .. }| {
             if is_halted || request.options.deadline <= now || (!is_open && responder.is_closed()) {

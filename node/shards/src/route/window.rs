@@ -15,9 +15,15 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::cadence::CommitTimer;
-use super::{Request, Retries};
+use super::{Admission, Request, Retries};
 use crate::budget::Share;
 use crate::error::{Error, Kind};
+use crate::write_window::{WriteSlot, WriteWindow};
+
+/// As much as Raft proposes without waiting for a commit.
+const INITIAL_BYTES: usize = 4 << 20;
+/// Keeps one stall from dropping writes that have plenty of time.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(8);
 
 /// A proposal and its caller.
 pub(super) struct Proposal {
@@ -27,8 +33,10 @@ pub(super) struct Proposal {
     pub(super) term: u64,
     pub(super) request: Request,
     pub(super) responder: oneshot::Sender<Result<Bytes, Error>>,
-    /// Its reservations within the limits on waiting or on forwarded proposals.
+    /// Its reservations within the limits on waiting, held or forwarded proposals.
     pub(super) shares: [Option<Share>; 2],
+    /// Set while it is sent or unsent.
+    pub(super) slot: Option<WriteSlot>,
 }
 
 impl Proposal {
@@ -37,7 +45,7 @@ impl Proposal {
     }
 
     fn finish(self, shard: ShardId, result: Result<Bytes, Error>) {
-        drop(self.shares);
+        drop((self.shares, self.slot));
         // The caller may have stopped waiting.
         let _ = self.responder.send(self.request.final_result(shard, result));
     }
@@ -58,8 +66,12 @@ pub(super) struct Window {
     /// The sent commands whose leader does not know their outcome, and since when. That usually
     /// means a leader change, whose fence can still tell.
     lost: BTreeMap<u64, Instant>,
-    /// The round's other proposals.
+    /// The round's proposals that wait for the connection.
     pub(super) unsent: VecDeque<Proposal>,
+    /// The round's writes that wait for room in `writes`.
+    pub(super) held: VecDeque<Proposal>,
+    /// Limits the bytes of the sent and unsent proposals.
+    writes: WriteWindow,
     /// The proposals for the next round, by id.
     pub(super) waiting: BTreeMap<u64, Proposal>,
     /// The time of the round's start or last response.
@@ -80,6 +92,8 @@ impl Window {
             sent: BTreeMap::new(),
             lost: BTreeMap::new(),
             unsent: VecDeque::new(),
+            held: VecDeque::new(),
+            writes: WriteWindow::new(INITIAL_BYTES),
             waiting: BTreeMap::new(),
             active_at: Instant::now(),
             refusal: None,
@@ -92,7 +106,55 @@ impl Window {
     }
 
     pub(super) fn is_round_empty(&self) -> bool {
-        self.sent.is_empty() && self.unsent.is_empty()
+        self.sent.is_empty() && self.unsent.is_empty() && self.held.is_empty()
+    }
+
+    /// Whether a further write must be held.
+    pub(super) fn is_full(&self) -> bool {
+        !self.held.is_empty() || !self.writes.is_open()
+    }
+
+    pub(super) fn must_hold(&self, proposal: &Proposal) -> bool {
+        proposal.request.options.admission != Admission::Immediate && self.is_full()
+    }
+
+    pub(super) fn is_congested(&self) -> bool {
+        self.is_open && (!self.held.is_empty() || self.writes.is_slow())
+    }
+
+    /// Returns the time that a write needs once it is no longer held, with a margin.
+    pub(super) fn write_time(&self) -> Duration {
+        let silence = if self.held.is_empty() { Duration::ZERO } else { self.active_at.elapsed() };
+        (self.writes.loaded_latency().max(silence) * 3 / 2).min(WRITE_TIME_MAX)
+    }
+
+    /// Whether [`Self::next_held`] has a write.
+    pub(super) fn can_release(&self) -> bool {
+        !self.held.is_empty() && self.writes.is_open()
+    }
+
+    pub(super) fn next_held(&mut self) -> Option<Proposal> {
+        self.held.pop_front_if(|_| self.writes.is_open())
+    }
+
+    /// Counts a proposal that is about to be sent.
+    pub(super) fn admit(&mut self, proposal: &mut Proposal) {
+        proposal.shares = [None, None];
+        proposal.slot = Some(self.writes.start(proposal.request.bytes()));
+    }
+
+    /// Fails the held writes that can no longer finish in time.
+    pub(super) fn drop_late(&mut self, now: Instant) {
+        let finish = now + self.write_time();
+        let is_late = |it: &Proposal| {
+            let options = &it.request.options;
+            options.admission == Admission::Expiring && options.deadline <= finish
+        };
+        if self.held.iter().any(is_late) {
+            let (late, kept): (VecDeque<_>, _) = self.held.drain(..).partition(is_late);
+            self.held = kept;
+            late.into_iter().for_each(|it| it.finish(self.shard, Err(Error::expired(self.shard))));
+        }
     }
 
     pub(super) fn round_commands(&self) -> usize {
@@ -126,13 +188,14 @@ impl Window {
     /// Sends nothing more in this round.
     pub(super) fn close_round(&mut self) {
         self.is_open = false;
-        self.waiting.extend(self.unsent.drain(..).map(|it| (it.id, it)));
+        let unsent = self.unsent.drain(..).chain(self.held.drain(..));
+        self.waiting.extend(unsent.map(|it| (it.id, Proposal { slot: None, ..it })));
     }
 
     /// Keeps a proposal, and therefore all later ones, for the next round.
     pub(super) fn defer(&mut self, proposal: Proposal) {
         self.close_round();
-        self.waiting.insert(proposal.id, proposal);
+        self.waiting.insert(proposal.id, Proposal { slot: None, ..proposal });
     }
 
     /// Takes the next proposal to send, and fails the overdue ones before it.
@@ -162,7 +225,10 @@ impl Window {
 
     /// Handles the response to a command, unless the command was given up.
     pub(super) fn complete(&mut self, number: u64, result: Result<Bytes, Error>) {
-        let Some(proposal) = self.sent.remove(&number) else { return };
+        let Some(mut proposal) = self.sent.remove(&number) else { return };
+        if let Some(slot) = proposal.slot.take().filter(|_| result.is_ok()) {
+            self.writes.finish(slot);
+        }
         self.active_at = Instant::now();
         self.timer.on_response(number, result.is_ok());
         let is_lost = result.as_ref().is_err_and(|error| error.kind == Kind::Unknown);
@@ -208,16 +274,17 @@ impl Window {
 
     /// Fails a proposal, unless it is sent or finished.
     pub(super) fn cancel(&mut self, id: u64, error: Error) {
-        let unsent = || self.unsent.remove(self.unsent.binary_search_by_key(&id, |it| it.id).ok()?);
-        if let Some(proposal) = self.waiting.remove(&id).or_else(unsent) {
+        let held = || self.held.remove(self.held.binary_search_by_key(&id, |it| it.id).ok()?);
+        let unsent = || self.unsent.remove(self.unsent.iter().position(|it| it.id == id)?);
+        if let Some(proposal) = self.waiting.remove(&id).or_else(held).or_else(unsent) {
             proposal.finish(self.shard, Err(error));
         }
     }
 
-    /// Fails the waiting and unsent proposals for which `error` returns one.
+    /// Fails the waiting, unsent and held proposals for which `error` returns one.
     pub(super) fn fail_unsent(&mut self, error: impl Fn(&Proposal) -> Option<Error>) {
-        let failed =
-            self.waiting.values().chain(&self.unsent).filter_map(|it| Some((it.id, error(it)?)));
+        let all = self.waiting.values().chain(&self.unsent).chain(&self.held);
+        let failed = all.filter_map(|it| Some((it.id, error(it)?)));
         Vec::from_iter(failed).into_iter().for_each(|(id, error)| self.cancel(id, error));
     }
 

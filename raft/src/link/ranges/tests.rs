@@ -49,7 +49,7 @@ async fn parts_are_limited_in_bytes_in_a_range_copy_and_in_a_backup() {
     }
 
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(60);
-    let copy = cluster.nodes[0].hold(SHARD, deadline).await.unwrap().release().await.unwrap();
+    let copy = cluster.nodes[0].hold(SHARD, deadline).unwrap().release().await.unwrap();
     let (mut rows, mut count) = (copy.rows(KeyRange::prefix(&[])), 0);
     while let part @ [_, ..] = rows.next_part().unwrap().as_slice() {
         assert!(part.len() == 1 || crate::snapshot::size(part) <= 1 << 20);

@@ -46,7 +46,7 @@ async fn no_command_overtakes_a_refused_one_of_its_sequence() {
     let submit = |it: &mut Sequence| {
         let (sender, receiver) = oneshot::channel();
         let callback = Box::new(move |outcome| drop(sender.send(outcome)));
-        let queued = submitter.submit(&progress, Bytes::new(), Vec::new(), it, callback);
+        let queued = submitter.submit(&progress, Bytes::new(), Vec::new(), it, None, callback);
         Pending(queued.map(|()| receiver))
     };
     let mut sequence = Sequence::default();
@@ -61,4 +61,33 @@ async fn no_command_overtakes_a_refused_one_of_its_sequence() {
     }
     let _retry = submit(&mut Sequence::default());
     assert_eq!(submitter.take().unwrap().0.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_command_fails_in_time_and_only_its_prefix_is_proposed() {
+    let nodes = cluster(3).await;
+    let (shard, payload) = (&nodes[0].shard, Bytes::from(vec![7; 1 << 20]));
+    nodes[0].set_rates(UNLIMITED, 1_000_000);
+    let submit = |seconds: Option<u32>| {
+        let expiry =
+            seconds.map(|it| Expiry { at: Instant::now() + SECOND * it / 2, kept_bytes: 2 });
+        shard.submit_until("command".into(), vec![payload.clone()], expiry)
+    };
+    // These fill the window, and are proposed before they expire.
+    let proposed = [(); 4].map(|()| submit(Some(1)));
+    let (expired, lasting, patient) = (submit(Some(1)), submit(None), submit(Some(60)));
+    let started = Instant::now();
+    assert_eq!(expired.await, Err(ProposeError::Expired));
+    assert!(started.elapsed() < SECOND * 3 / 4);
+    for pending in proposed.into_iter().chain([lasting, patient]) {
+        assert_eq!(pending.await.unwrap().reply, "command");
+    }
+
+    let submitter = &shard.0.submitter;
+    let pause = submitter.pause(Instant::now() + SECOND * 9).unwrap();
+    assert_eq!(submit(Some(1)).await, Err(ProposeError::Expired));
+    submitter.end_hold(pause);
+    let (commands, _entry) = submitter.take().unwrap();
+    assert_eq!((&commands[0].bytes[..], commands[0].payloads.len()), (&b"co"[..], 0));
+    assert_eq!(submitter.0.admission.pending_bytes(), commands[0].size());
 }

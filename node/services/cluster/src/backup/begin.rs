@@ -135,7 +135,7 @@ impl Backups {
         shards: &[ShardId],
     ) -> Result<(), Error> {
         if node == self.node.id {
-            return self.copies.hold(backup, shards, HOLD_MAX).await;
+            return self.copies.hold(backup, shards, HOLD_MAX);
         }
         let mut peer = self.peer(node)?;
         let request = HoldShardsRequest {
@@ -195,11 +195,8 @@ impl Backups {
     pub async fn handle_hold(&self, request: HoldShardsRequest) -> HoldShardsResponse {
         let shards: Vec<ShardId> = request.shards.into_iter().map(ShardId).collect();
         let timeout = Duration::from_millis(request.hold_ms.into()).min(HOLD_MAX);
-        let held = async {
-            let backup = backup_id(&request.backup)?;
-            self.copies.hold(backup, &shards, timeout).await
-        };
-        HoldShardsResponse { failure: held.await.err().map(|error| Failure::from(&error)) }
+        let held = backup_id(&request.backup).and_then(|it| self.copies.hold(it, &shards, timeout));
+        HoldShardsResponse { failure: held.err().map(|error| Failure::from(&error)) }
     }
 
     /// Resumes the shards that were paused for a backup.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 use kontiki_raft::{HeldShard, HoldError, ShardCopy};
 use kontiki_shards::{Code, Error, Kind, Node};
 use kontiki_state::restore::BackupId;
@@ -41,7 +41,7 @@ impl Copies {
 
     /// Pauses the given shards, which this node must lead, so that they can be backed up. The pause
     /// lasts at most `timeout`.
-    pub(crate) async fn hold(
+    pub(crate) fn hold(
         self: &Arc<Self>,
         backup: BackupId,
         shards: &[ShardId],
@@ -57,7 +57,7 @@ impl Copies {
         }
         let since = Instant::now();
         let held = shards.iter().map(|shard| self.node.raft.hold(*shard, since + timeout));
-        let held = try_join_all(held).await.map_err(|error| self.failed(&error))?;
+        let held = held.collect::<Result<_, _>>().map_err(|error| self.failed(&error))?;
         let renewed_at = Instant::now();
         let fresh = BackupState { held, since, copies: BTreeMap::new(), renewed_at };
         self.lock().insert(backup, fresh);

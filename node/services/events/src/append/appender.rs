@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, OptionFuture};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions, Routing};
+use kontiki_shards::{Admission, Code, Error, Kind, Node, ProposeOptions, Routing, WriteWindow};
 use kontiki_state::partition::events::AppendEvents;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::{self, read};
@@ -68,6 +68,7 @@ pub(super) struct Job {
     /// See [`Chain::is_broken`].
     is_broken: Arc<AtomicBool>,
     appends: Appends,
+    deadline: Instant,
     answer: oneshot::Sender<Results>,
 }
 
@@ -94,7 +95,7 @@ impl Appenders {
         });
         let (answer, answered) = oneshot::channel();
         let subject = || format!("shard {}", replica.id());
-        let job = Job { is_broken: Arc::clone(&chain.is_broken), appends, answer };
+        let job = Job { is_broken: Arc::clone(&chain.is_broken), appends, deadline, answer };
         let queued = timeout_at(deadline, chain.appender.send(job)).await;
         if matches!(queued, Ok(Ok(()))) {
             turn.pass_on(chain);
@@ -142,7 +143,9 @@ struct Target {
 impl Target {
     fn propose(&self, command: Bytes, payloads: Vec<Bytes>) -> Reply {
         let options = ProposeOptions::applied_by(self.node.default_deadline()).fail_fast();
-        let options = ProposeOptions { routing: Routing::LeaderOnly, ..options };
+        // A decided append is the basis of later decisions, so only undecided ones are dropped.
+        let (routing, admission) = (Routing::LeaderOnly, Admission::Queued);
+        let options = ProposeOptions { routing, admission, ..options };
         Box::pin(self.node.call(self.replica.id(), command, payloads, options))
     }
 
@@ -172,6 +175,7 @@ struct Proposal {
     command: AppendEvents,
     /// The offset after its events.
     end: u64,
+    bytes: usize,
     reply: Reply,
 }
 
@@ -187,6 +191,8 @@ struct Appender<'a> {
     term: u64,
     pending: Pending,
     proposals: VecDeque<Proposal>,
+    /// The size of the proposals' batches.
+    bytes: usize,
     answers: VecDeque<Answer>,
     /// The number of commands that were proposed, and of those that are applied.
     proposed: u64,
@@ -213,6 +219,7 @@ impl<'a> Appender<'a> {
             term,
             pending: Pending::new(target.partition, &state, u64::from_be_bytes(first_token)),
             proposals: VecDeque::new(),
+            bytes: 0,
             answers: VecDeque::new(),
             proposed: 0,
             applied: 0,
@@ -224,7 +231,8 @@ impl<'a> Appender<'a> {
     async fn run(mut self, jobs: &mut mpsc::Receiver<Job>) -> Error {
         let node = &self.target.node;
         loop {
-            let has_room = self.proposals.len() + self.answers.len() < IN_FLIGHT_MAX;
+            let has_room =
+                self.proposals.len() + self.answers.len() < IN_FLIGHT_MAX && !self.is_held();
             let is_idle = self.proposals.is_empty();
             let oldest = self.proposals.front_mut().map(|proposal| &mut proposal.reply);
             let step = tokio::select! {
@@ -244,6 +252,12 @@ impl<'a> Appender<'a> {
         }
     }
 
+    /// Whether the shard is overloaded, and this store has its share of the backlog.
+    fn is_held(&self) -> bool {
+        self.bytes >= WriteWindow::BYTES_MIN
+            && self.target.node.router.holds_writes(self.target.replica.id())
+    }
+
     /// Decides the queued requests, and proposes their events.
     async fn decide_round(
         &mut self,
@@ -261,11 +275,15 @@ impl<'a> Appender<'a> {
         }
         let more = std::iter::from_fn(|| jobs.try_recv().ok()).take(ROUND_REQUESTS_MAX);
         let (mut round, mut decided) = (std::iter::once(first).chain(more), Ok(()));
-        let mut rows = 0;
+        let (mut rows, finish) =
+            (0, self.target.node.router.earliest_finish(self.target.replica.id()));
         // The first request is always decided, because the caller has checked for room.
         while decided.is_ok() && self.proposals.len() < IN_FLIGHT_MAX && rows < ROUND_ROWS_MAX {
             let Some(job) = round.next() else { break };
-            decided = self.decide(job, &mut rows);
+            decided = self.decide(job, finish, &mut rows);
+            if self.is_held() {
+                break;
+            }
         }
         if rows >= ROUND_ROWS_MAX {
             tokio::task::yield_now().await;
@@ -285,11 +303,15 @@ impl<'a> Appender<'a> {
         }
     }
 
-    fn decide(&mut self, job: Job, rows: &mut usize) -> Result<(), Failure> {
-        let Job { is_broken, appends, answer } = job;
-        if answer.is_closed() || is_broken.load(Ordering::Relaxed) {
+    /// Decides a request, unless its deadline is before the expected `finish` of its commit.
+    fn decide(&mut self, job: Job, finish: Instant, rows: &mut usize) -> Result<(), Failure> {
+        let Job { is_broken, appends, deadline, answer } = job;
+        let is_late = deadline <= finish;
+        if is_late || answer.is_closed() || is_broken.load(Ordering::Relaxed) {
             is_broken.store(true, Ordering::Relaxed);
-            self.send(answer, vec![Err(interrupted()); appends.list.len()]);
+            let error =
+                if is_late { Error::expired(self.target.replica.id()) } else { interrupted() };
+            self.send(answer, vec![Err(error); appends.list.len()]);
             return Ok(());
         }
         let (view, space) = self.target.replica.view();
@@ -335,9 +357,10 @@ impl<'a> Appender<'a> {
         }
         let (command, payload) = self.pending.finish(self.term)?;
         let (encoded, command) = encode(command, unit);
+        let bytes = payload.len();
         let reply = self.target.propose(encoded, vec![payload]);
-        self.proposals.push_back(Proposal { command, end: self.pending.end, reply });
-        self.proposed += 1;
+        self.proposals.push_back(Proposal { command, end: self.pending.end, bytes, reply });
+        (self.proposed, self.bytes) = (self.proposed + 1, self.bytes + bytes);
         Ok(())
     }
 
@@ -347,7 +370,10 @@ impl<'a> Appender<'a> {
         {
             return Err(refusal.rejection.into());
         }
-        let Some(Proposal { command, end, .. }) = self.proposals.pop_front() else { return Ok(()) };
+        let Some(Proposal { command, end, bytes, .. }) = self.proposals.pop_front() else {
+            return Ok(());
+        };
+        self.bytes -= bytes;
         self.pending.release(&command, end);
         self.target.metrics.appended.inc_by(command.events.len() as u64);
         (self.applied, self.token) = (self.applied + 1, Some(command.token));

@@ -66,8 +66,11 @@ impl SendWindow {
 
     async fn propose(&mut self, calls: Vec<SendCall>) {
         let (queues, location, now) = (&self.task.queues, self.task.location, Instant::now());
-        let calls: Vec<_> =
-            calls.into_iter().filter_map(|call| call.start(queues, location, now)).collect();
+        let finish = queues.node.router.earliest_finish(location.shard);
+        let calls: Vec<_> = calls
+            .into_iter()
+            .filter_map(|call| call.start(queues, location, now..finish))
+            .collect();
         if calls.is_empty() {
             return;
         }

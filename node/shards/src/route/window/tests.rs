@@ -40,7 +40,8 @@ impl Model {
         let options = ProposeOptions::applied_by(Instant::now() + Duration::from_secs(600));
         let command = Bytes::copy_from_slice(&id.to_be_bytes());
         let request = Request { command, payloads: Vec::new(), options, maybe_applied: false };
-        let proposal = Proposal { id, term: 1, request, responder, shares: [None, None] };
+        let proposal =
+            Proposal { id, term: 1, request, responder, shares: [None, None], slot: None };
         self.callers.push(caller);
         if self.window.is_open() {
             self.window.unsent.push_back(proposal);
