@@ -234,6 +234,8 @@ impl FeatureLevel {
     pub const QUALIFIED_IDS: Self = Self(11);
     /// The feature level from which only records that a reader still awaited count as missed.
     pub const AWAITED_RECORDS: Self = Self(11);
+    /// The feature level from which the loss of a consumer's node uses up no attempt.
+    pub const INTERRUPTED_CONSUMERS: Self = Self(11);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(11);
 

@@ -58,8 +58,8 @@ pub struct Message {
     /// its new queue covers it too.
     #[cbor(n(11), with = "crate::codec::unset", has_nil)]
     pub is_restored: bool,
-    /// The part of `acquired` that a restore or a switch has interrupted. It does not count toward
-    /// `attempts_max`.
+    /// The part of `acquired` that a restore, a switch or the loss of a node has interrupted. It
+    /// does not count toward `attempts_max`.
     #[cbor(n(12), with = "crate::codec::unset", has_nil)]
     pub interrupted: u16,
     /// The message's own expiry time, or `i64::MAX`, if `expires_ms` is only a timer for the

@@ -60,11 +60,11 @@ pub(super) fn lost_streams(evidence: &Evidence) -> Vec<LostStream<'_>> {
 #[cfg(test)]
 mod tests {
     use super::super::attempts_exact::ATTEMPTS_EXACT;
-    use super::super::queues::ONE_LEASE_AT_A_TIME;
     use super::super::queues::tests::Sample;
+    use super::super::queues::{NEVER_EARLY, ONE_LEASE_AT_A_TIME};
     use super::*;
     use crate::history::{ClientId, OpResponse, Outcome};
-    use crate::names::BULKY;
+    use crate::names::{BULKY, BULKY_ATTEMPTS_MAX};
 
     /// A stream through node 1 receives a message at 15 ms. Another client gets it at 25 ms, with
     /// the given delivery number, although its lease has not expired.
@@ -81,7 +81,8 @@ mod tests {
 
     #[test]
     fn only_an_earlier_outage_of_the_streams_node_explains_a_release() {
-        for (check, number) in [(ONE_LEASE_AT_A_TIME, 2), (ATTEMPTS_EXACT, 3)] {
+        let extra_attempt = (NEVER_EARLY, BULKY_ATTEMPTS_MAX + 1);
+        for (check, number) in [(ONE_LEASE_AT_A_TIME, 2), (ATTEMPTS_EXACT, 3), extra_attempt] {
             assert_eq!((check.run)(&redelivered_early(number, 1, 18)), Ok(()));
             assert!((check.run)(&redelivered_early(number, 2, 18)).is_err(), "another node");
             assert!((check.run)(&redelivered_early(number, 1, 30)).is_err(), "a later outage");
@@ -95,5 +96,6 @@ mod tests {
         assert!((ONE_LEASE_AT_A_TIME.run)(&unary).is_err());
         assert!((ONE_LEASE_AT_A_TIME.run)(&redelivered_early(1, 1, 18)).is_err());
         assert!((ATTEMPTS_EXACT.run)(&redelivered_early(4, 1, 18)).is_err());
+        assert!((NEVER_EARLY.run)(&redelivered_early(BULKY_ATTEMPTS_MAX + 2, 1, 18)).is_err());
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::outages::lost_streams;
+use super::outages::{LostStream, lost_streams};
 use super::{Check, Evidence, Violation};
 use crate::history::{Action, Call, Delivery, Op, OpId, OpResponse, RecordName};
 use crate::names::{
@@ -313,6 +313,22 @@ fn check_follows(
     Err(violation(GROUPS_IN_ORDER.name, text, &[recv.op.id, last.op.id]))
 }
 
+/// Returns how many deliveries before `next` may have been interrupted, which uses up no attempt:
+/// those on a lost stream and those that no client saw, but only one for each lost stream.
+fn interrupted_max(
+    lost: &[LostStream<'_>],
+    deliveries: &[ReceivedDelivery<'_>],
+    next: &ReceivedDelivery<'_>,
+) -> u32 {
+    let lost = Vec::from_iter(lost.iter().filter(|it| it.from <= next.op.returned_at()));
+    let may_be_interrupted = |number: &u32| {
+        let mut seen = deliveries.iter().filter(|it| it.delivery.number == *number);
+        seen.next_back().is_none_or(|recv| lost.iter().any(|it| it.contains(recv.op)))
+    };
+    let count = (1..next.delivery.number).filter(may_be_interrupted).count().min(lost.len());
+    u32::try_from(count).unwrap_or(0)
+}
+
 fn check_not_early(evidence: &Evidence) -> Result<(), Violation> {
     let mut delays: BTreeMap<(&str, RecordName), u32> = BTreeMap::new();
     for op in &evidence.history.ops {
@@ -320,6 +336,7 @@ fn check_not_early(evidence: &Evidence) -> Result<(), Violation> {
             delays.insert((queue, *message), *delay_ms);
         }
     }
+    let lost = lost_streams(evidence);
     for ((queue, id), deliveries) in received(evidence) {
         for recv in &deliveries {
             let delivery = recv.delivery;
@@ -332,7 +349,7 @@ fn check_not_early(evidence: &Evidence) -> Result<(), Violation> {
             }
             let attempts_max = match queue {
                 FRAGILE => ATTEMPTS_MAX,
-                BULKY => BULKY_ATTEMPTS_MAX,
+                BULKY => BULKY_ATTEMPTS_MAX + interrupted_max(&lost, &deliveries, recv),
                 _ => u32::MAX,
             };
             // The earlier level left such a message to the next receive, which no longer checks it.

@@ -10,6 +10,7 @@ use super::settle::{self, SettleSource};
 use crate::apply::{ApplyError, Context};
 use crate::effect::Effect;
 use crate::grace::Limit;
+use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::queue::consumers::{ConsumerChange, ConsumerOutcome, ConsumerRow, Detach, DetachCause};
 use crate::queue::delivery::{DeliveryRow, DeliveryState};
@@ -138,7 +139,7 @@ fn resume(
     let row = ConsumerRow { epoch, ..known.clone() };
     update.put_consumer(key, row);
     update.queue.state.consumers.revision += 1;
-    release(update, &[key], None, unseen_from)
+    release(update, &[key], None, unseen_from, SettleSource::Consumer)
 }
 
 fn detach(mut update: QueueUpdate<'_>, request: &Detach) -> Result<ConsumerOutcome, Error> {
@@ -189,7 +190,10 @@ fn detach(mut update: QueueUpdate<'_>, request: &Detach) -> Result<ConsumerOutco
         // A backoff would let the next consumer receive later messages first.
         *delay_ms = Some(0);
     }
-    release(update, &removed, action, request.unseen_from)
+    let is_interrupted = request.cause == DetachCause::Lost
+        && update.ctx.level >= FeatureLevel::INTERRUPTED_CONSUMERS;
+    let source = if is_interrupted { SettleSource::LostConsumer } else { SettleSource::Consumer };
+    release(update, &removed, action, request.unseen_from, source)
 }
 
 /// Returns the consumers' undelivered messages, and applies `action` to the others.
@@ -198,6 +202,7 @@ fn release(
     consumers: &[u64],
     action: Option<Action>,
     unseen_from: u64,
+    source: SettleSource,
 ) -> Result<ConsumerOutcome, Error> {
     let offsets = consumers.iter().flat_map(|key| update.queue.consumers.leased_to(*key));
     let settlements = offsets.filter_map(|offset| {
@@ -209,7 +214,7 @@ fn release(
     let settlements: Vec<Settlement> = settlements.collect();
     let released = settlements.iter().filter(|it| it.lease < unseen_from).count() as u64;
     let is_closed = update.queue.state.consumers.is_closed;
-    settle::perform(update, &settlements, &[], SettleSource::Consumer)?;
+    settle::perform(update, &settlements, &[], source)?;
     Ok(ConsumerOutcome::Done { released, is_closed })
 }
 

@@ -17,7 +17,8 @@ pub(super) enum DeliveryEnd<'a> {
     Released,
     /// The message was leased, but never reached a consumer.
     Undelivered,
-    /// A restore or a switch has separated the message from its consumer, which may have seen it.
+    /// A restore, a switch or the loss of a node has separated the message from its consumer, which
+    /// may have seen it.
     Interrupted,
 }
 

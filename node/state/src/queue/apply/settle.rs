@@ -59,6 +59,8 @@ pub(super) fn postpone(
 pub(super) enum SettleSource {
     /// A plain command, which can only extend a pinned lease.
     Consumer,
+    /// Like `Consumer`, for the leases of a consumer whose node has stopped or failed.
+    LostConsumer,
     /// The commit of the transaction that pinned the lease.
     Transaction,
 }
@@ -160,7 +162,7 @@ fn settle(
 ) -> Result<SettleOutcome, Error> {
     let Settlement { offset, action, .. } = *settlement;
     let delivery = update.queue.deliveries.get(&offset).copied();
-    let is_pinned = source == SettleSource::Consumer && delivery.is_some_and(|it| it.is_pinned);
+    let is_pinned = source != SettleSource::Transaction && delivery.is_some_and(|it| it.is_pinned);
     let ignores_lease =
         action == Action::Withdraw || action == Action::Delete && !update.settings.fifo;
     if ignores_lease && is_pinned {
@@ -192,6 +194,9 @@ fn settle(
         Action::Acknowledge | Action::Delete | Action::Withdraw => {
             let next = update.detach_delivery(offset)?;
             acknowledge(update, &next, delivery.leased_ms())?;
+        }
+        Action::Release { .. } if source == SettleSource::LostConsumer => {
+            release(update, (offset, lease), DeliveryEnd::Interrupted, Some(0))?;
         }
         Action::Release { delay_ms, failed } => {
             let failure = Failure { kind: FailureKind::Released, reason };

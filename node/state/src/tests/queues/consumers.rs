@@ -291,3 +291,24 @@ fn a_deleted_queue_leaves_no_consumer_row() {
     queue.shard.reload();
     assert_eq!(rows(&queue), 0);
 }
+
+#[test]
+fn an_interrupted_delivery_is_no_attempt_from_its_feature_level() {
+    let (old, new) = (FeatureLevel::PLANNED_SWITCH, FeatureLevel::INTERRUPTED_CONSUMERS);
+    let (lost, left) = (DetachCause::Lost, DetachCause::Left);
+    for (level, cause, dropped) in [(new, lost, 0), (new, left, 1), (old, lost, 1)] {
+        let mut queue = Fixture::at_level(level);
+        queue.create(QUEUE, QueueSettings { attempts_max: 1, ..QueueSettings::default() });
+        queue.send(1);
+        queue.attach(1, connected("a"));
+        queue.lease_to(1, 1);
+        queue.detach(1, cause);
+        assert_eq!(queue.state().totals.dropped, dropped, "{level:?}, {cause:?}");
+        if dropped == 0 {
+            queue.attach(3, connected("b"));
+            assert_eq!(offsets(&queue.lease_to(3, 1)), [0]);
+            queue.leave(3, FAIL, u64::MAX);
+            assert_eq!(queue.state().totals.dropped, 1, "the next delivery counts");
+        }
+    }
+}
