@@ -190,6 +190,8 @@ pub enum Workload {
     PipelinedKafkaProducer,
     /// Keeps megabytes in flight on a Kafka connection.
     BulkProducer,
+    /// Like `PipelinedProducer`, behind the `BulkProducer`, and mostly with timeouts that expire.
+    ExpiringProducer,
     /// Copies a log with gaps into a mirror through two links, and promotes it.
     MirrorLinks,
 }
@@ -405,7 +407,8 @@ pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
         Workload::ShardAdder => Box::pin(growth::run(context)).await?,
         Workload::PartitionMover => Box::pin(moves::run(context)).await?,
         Workload::MirrorLinks => Box::pin(mirror::run(context)).await?,
-        Workload::PipelinedProducer => Box::pin(pipelined::run(context)).await,
+        Workload::PipelinedProducer => Box::pin(pipelined::run(context, false)).await,
+        Workload::ExpiringProducer => Box::pin(pipelined::run(context, true)).await,
         Workload::PipelinedKafkaProducer => Box::pin(pipelined::kafka::run(context, &SMALL)).await,
         Workload::BulkProducer => Box::pin(pipelined::kafka::run(context, &BULK)).await,
     }

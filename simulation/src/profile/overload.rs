@@ -40,6 +40,7 @@ impl SeedParams {
             Workload::PipelinedKafkaProducer,
             Workload::RewindingConsumer,
             Workload::RewindingConsumer,
+            Workload::ExpiringProducer,
         ];
         (self.cluster.shards, self.segment_bytes, self.keeps_leaders) = (3, 2 << 20, true);
         self.with_default_timeouts().with_speeds(&[10, 20, 40], &[2, 30])
@@ -83,6 +84,9 @@ impl SeedParams {
                 .map(ClientId)
                 .zip(self.clients.iter().map(successes_min))
                 .collect(),
+            expiring: (1..).zip(&self.clients).find_map(|(id, kind)| {
+                (*kind == Workload::ExpiringProducer).then_some(ClientId(id))
+            }),
         })
     }
 }

@@ -27,22 +27,31 @@ use crate::history::{Call, OpId, OpResponse, Outcome, PartitionName, Producer, R
 
 /// Maximum number of records on one stream.
 const RECORDS_MAX: usize = 60;
+/// The timeout of the expiring producer's other writes, which are stored after the gaps.
+const PATIENT_MS: u32 = 20_000;
 const NO_TIMESTAMP: i64 = -1;
 
 /// The operations without a response, by correlation id.
 type Pending = RefCell<BTreeMap<u64, OpId>>;
 
-pub(super) async fn run(mut context: Context) {
+/// If it `expires`, the producer writes to the bulk producer's partition.
+pub(super) async fn run(mut context: Context, expires: bool) {
     let mut rng = SmallRng::seed_from_u64(context.rng.random());
     let (mut number, mut session) = (0, 0);
     while !context.stopped() {
-        Box::pin(produce_on_stream(&context, &mut rng, session, &mut number)).await;
+        Box::pin(produce_on_stream(&context, expires, &mut rng, session, &mut number)).await;
         session += 1;
         context.pause().await;
     }
 }
 
-async fn produce_on_stream(context: &Context, rng: &mut SmallRng, session: u32, number: &mut u64) {
+async fn produce_on_stream(
+    context: &Context,
+    expires: bool,
+    rng: &mut SmallRng,
+    session: u32,
+    number: &mut u64,
+) {
     let node = context.direct.random_node(rng);
     let (requests, outgoing) = mpsc::channel(RECORDS_MAX);
     let open = async |channel: Channel| {
@@ -54,18 +63,25 @@ async fn produce_on_stream(context: &Context, rng: &mut SmallRng, session: u32, 
         for _ in 0..count {
             let name = RecordName { client: context.id.0, number: *number };
             *number += 1;
-            let at = target_partition(context);
+            let at = PartitionName { partition: expires.into(), ..target_partition(context) };
+            let timeout_ms = match expires {
+                false => 3_000,
+                true if rng.random_bool(0.7) => rng.random_range(10..500),
+                true => PATIENT_MS,
+            };
             let (op, batch) = invoke(context, &at, session, name, &record::padded(name, 0, rng));
             pending.borrow_mut().insert(name.number, op);
-            if requests.send(request(at, name, batch)).await.is_err() {
+            if requests.send(request(at, name, batch, timeout_ms)).await.is_err() {
                 break;
             }
             sleep(Duration::from_millis(rng.random_range(1..30))).await;
         }
     };
+    let limit =
+        REQUEST_TIMEOUT + Duration::from_millis(if expires { PATIENT_MS.into() } else { 0 });
     let receive = async {
         for _ in 0..count {
-            let mut response = match timeout(REQUEST_TIMEOUT, responses.message()).await {
+            let mut response = match timeout(limit, responses.message()).await {
                 Ok(Ok(Some(response))) => response,
                 Ok(Err(status)) => return Err(direct::error(&status)),
                 Ok(Ok(None)) | Err(_) => {
@@ -110,11 +126,16 @@ fn invoke(
     (op, batch.into_bytes())
 }
 
-fn request(at: PartitionName, name: RecordName, batch: Bytes) -> v1::ProduceRequest {
+fn request(
+    at: PartitionName,
+    name: RecordName,
+    batch: Bytes,
+    timeout_ms: u32,
+) -> v1::ProduceRequest {
     let data = Some(Data::Batch(batch));
     v1::ProduceRequest {
         correlation_id: name.number,
-        timeout_ms: 3_000,
+        timeout_ms,
         partitions: vec![v1::PartitionRecords { topic: at.topic, partition: at.partition, data }],
         ..v1::ProduceRequest::default()
     }

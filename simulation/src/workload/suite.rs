@@ -252,6 +252,7 @@ impl Workload {
             | Self::CodecChanger
             | Self::PartitionMover
             | Self::PipelinedProducer
+            | Self::ExpiringProducer
             | Self::PipelinedKafkaProducer
             | Self::MirrorLinks
             | Self::OffsetProber

@@ -18,12 +18,11 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     stored_in_send_order(evidence, CONNECTION_ORDER.name, |sent| {
         sent.producer.is_pipelined && sent.op.response().is_some()
     })?;
-    if evidence.load.is_none() {
-        return Ok(());
-    }
+    let Some(load) = &evidence.load else { return Ok(()) };
     // For each connection that has had a success, the first failure after it.
     let mut failures = BTreeMap::new();
-    for sent in sent(evidence).filter(|sent| sent.producer.is_pipelined) {
+    let patient = sent(evidence).filter(|sent| Some(sent.op.client) != load.expiring);
+    for sent in patient.filter(|sent| sent.producer.is_pipelined) {
         let connection = (sent.record.client, sent.producer.session, sent.at);
         if sent.op.response().is_none() {
             failures.entry(connection).and_modify(|it: &mut Option<_>| *it = it.or(Some(sent)));

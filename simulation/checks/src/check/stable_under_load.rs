@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use super::views::violation;
 use super::{Check, Evidence, ReplicaEvent, Violation};
-use crate::history::{ClientId, Ms};
+use crate::history::{ClientId, Ms, Outcome};
 
 /// Checks the runs in which nodes, links and disks are only busy or late.
 pub const STABLE_UNDER_LOAD: Check = Check {
     name: "stable_under_load",
-    guarantee: "load alone causes no election, and every client makes progress",
+    guarantee: "load alone causes no election, every client makes progress, and writes that wait \
+                beyond their timeouts are dropped",
     run,
 };
 
@@ -24,6 +25,8 @@ pub struct LoadRecord {
     pub until: Ms,
     /// For each client, the number of operations that must succeed by `until`.
     pub successes_min: Vec<(ClientId, u64)>,
+    /// The client whose timeouts are too short for the load.
+    pub expiring: Option<ClientId>,
 }
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
@@ -48,7 +51,14 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             return Err(violation(STABLE_UNDER_LOAD.name, text, load.until, &[]));
         }
     }
-    Ok(())
+    let Some(client) = load.expiring else { return Ok(()) };
+    let outcomes = evidence.history.ops.iter().filter(|op| op.client == client);
+    let mut outcomes = outcomes.filter_map(|op| op.returned.as_ref());
+    if outcomes.any(|(_, it)| matches!(it, Outcome::Rejected(it) if it.kind == "THROTTLED")) {
+        return Ok(());
+    }
+    let text = format!("no write of c{} was dropped, despite its short timeouts", client.0);
+    Err(violation(STABLE_UNDER_LOAD.name, text, load.until, &[]))
 }
 
 #[cfg(test)]
@@ -56,6 +66,7 @@ mod tests {
     use super::super::Probe;
     use super::super::sample::Sample;
     use super::*;
+    use crate::history::OpRejection;
 
     #[test]
     fn only_a_shards_first_election_may_follow_the_start_of_the_load() {
@@ -77,12 +88,27 @@ mod tests {
     }
 
     #[test]
+    fn an_expired_write_must_fail_definitely() {
+        let passes = |outcome| {
+            let mut sample = Sample::default();
+            sample.produce(0, 0);
+            sample.evidence.history.ops[0].returned = Some((1, outcome));
+            let expiring = Some(ClientId(0));
+            sample.evidence.load = Some(LoadRecord { expiring, ..LoadRecord::default() });
+            run(&sample.evidence).is_ok()
+        };
+        let dropped = OpRejection { kind: "THROTTLED".to_owned(), text: String::new() };
+        assert!(passes(Outcome::Rejected(dropped)) && !passes(Outcome::Unknown(String::new())));
+    }
+
+    #[test]
     fn each_client_must_succeed_during_the_load() {
         let passes = |client, until| {
             let mut sample = Sample::default();
             (0..2).for_each(|n| sample.produce(n, n));
             let successes_min = vec![(ClientId(client), 2)];
-            sample.evidence.load = Some(LoadRecord { from: 0, until, successes_min });
+            sample.evidence.load =
+                Some(LoadRecord { from: 0, until, successes_min, expiring: None });
             run(&sample.evidence).is_ok()
         };
         assert!(passes(0, 15) && !passes(0, 14) && !passes(1, 15));

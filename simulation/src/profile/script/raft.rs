@@ -133,7 +133,7 @@ pub(super) const SCRIPTS: &[Script] = &[
     },
     Script {
         name: "script-overload",
-        mutants: &["heartbeats-behind-entries", "read-on-runtime"],
+        mutants: &["heartbeats-behind-entries", "read-on-runtime", "propose-dropped-write"],
         configure: |it| it.with_overload().with_speeds(&[10], &[2]).with_work_ms(12_000),
     },
     Script {
