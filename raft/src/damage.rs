@@ -147,6 +147,10 @@ impl DamageMonitor {
         if !error.is_corrupt() {
             return error;
         }
+        // A failed sync can drop payloads that the journal restores at the restart that follows.
+        if let Some(reason) = self.store.poison_reason() {
+            return Error::Poisoned(reason);
+        }
         if self.record_new(location) {
             self.records().suspects.insert(location.segment);
         }

@@ -21,6 +21,7 @@ pub(crate) mod system;
 mod table;
 mod writer;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -65,6 +66,8 @@ pub struct Files {
     /// return while the first is still flushing.
     syncing: Mutex<()>,
     poison: OnceLock<String>,
+    /// The segments of earlier processes in which this one has not erased anything yet.
+    inherited: Mutex<BTreeSet<SegmentId>>,
     appended_bytes: AtomicU64,
     syncs: AtomicU64,
 }
@@ -119,8 +122,8 @@ impl Files {
         let ids = directory.list()?;
         let last = ids.last().copied().unwrap_or_default();
         let mut found = Vec::with_capacity(ids.len());
-        for id in ids {
-            found.extend(recovery::recover(&directory, id, journaled)?);
+        for id in &ids {
+            found.extend(recovery::recover(&directory, *id, journaled)?);
         }
         let table = SegmentTable::new(found, options.open_files_max);
         let mut writer = Writer::new(last);
@@ -150,6 +153,7 @@ impl Files {
             writer: Mutex::new(writer),
             syncing: Mutex::new(()),
             poison: OnceLock::new(),
+            inherited: Mutex::new(ids.into_iter().collect()),
             appended_bytes: AtomicU64::new(0),
             syncs: AtomicU64::new(0),
         })

@@ -224,3 +224,15 @@ async fn a_read_for_a_follower_does_not_wait_for_a_slow_disk() {
     // Later reads continue the same load.
     while read().await.is_empty() {}
 }
+
+#[tokio::test]
+async fn a_payload_that_a_failed_sync_has_dropped_is_not_reported_as_damaged() {
+    let disk = kontiki_storage::memory::Disk::new();
+    let monitor = DamageMonitor::new(disk.open_payloads());
+    let location = monitor.append(SHARD, &["journaled".into()]).unwrap()[0];
+    assert!(disk.faults().corrupt_payload(location));
+    disk.faults().fail_next_sync(Device::Payloads);
+    monitor.sync().await.unwrap_err();
+    assert!(matches!(monitor.read(location), Err(Error::Poisoned(_))));
+    assert!(monitor.records().damaged.is_empty());
+}

@@ -74,6 +74,11 @@ impl<'a> Target<'a> {
         if file.status().map_err(failed)?.links > 1 {
             return Err(failed(std::io::Error::other("the file has another hard link; remove it")));
         }
+        // After a failed sync in an earlier process, the kernel may keep zeros cached without ever
+        // writing them. The payloads would look erased.
+        if files.inherited.lock().expect("lock is not poisoned").remove(&segment) {
+            file.evict(&(0..u32::MAX.into()));
+        }
         let target = Self { files, segment, file, written: 0, unsynced: 0 };
         format::check_file_header(
             &target.read(FILE_HEADER_BYTES, 0)?,
@@ -143,12 +148,7 @@ impl<'a> Target<'a> {
     fn sync(&mut self) -> Result<(), Error> {
         self.unsynced = 0;
         self.file.sync().map_err(|errno| {
-            let error = Error::io(format!("syncing {}", self.name()), errno.into());
-            let error = self.files.poison_with(error);
-            // The kernel may keep the zeros cached without ever writing them. After the restart,
-            // the payloads would look erased.
-            self.file.evict(&(0..u32::MAX.into()));
-            error
+            self.files.poison_with(Error::io(format!("syncing {}", self.name()), errno.into()))
         })
     }
 }

@@ -14,7 +14,7 @@ use crate::files::system::{File, FileSystem as _, Mode};
 use crate::files::{Files, Options};
 use crate::id::ShardId;
 use crate::journaled::AppendedPayload;
-use crate::memory::{CrashRetention, Device, Disk, MemoryEngine};
+use crate::memory::{CrashRetention, Device, Disk, MemoryEngine, ReadError};
 use crate::payload::Payloads as _;
 use crate::{Engine as _, Family, WriteBatch, key};
 
@@ -151,6 +151,27 @@ fn an_erasure_whose_sync_has_failed_is_written_again() {
         files.erase(segment.id, segment.bytes, &[]).unwrap_err();
         disk.open_payloads().erase(segment.id, segment.bytes, &[]).unwrap();
         assert_eq!(disk.copy().faults().payload_locations(), [], "{count}");
+    }
+}
+
+#[test]
+fn an_interrupted_erasure_is_written_again_after_another_sync_has_failed() {
+    for count in 1..10 {
+        let disk = Disk::new();
+        let files = disk.open_payloads();
+        let stored = files.append(SHARD, &vec![vec![7; 2_000].into(); count + 1]).unwrap();
+        files.sync().now_or_never().unwrap().unwrap();
+        let segment = files.segments()[0];
+        // The zeros of all other payloads stay unsynced.
+        let erased = stored[count].offset.into();
+        assert!(disk.faults().fail_payload_reads(stored[count], ReadError::Unreadable));
+        files.erase(segment.id, segment.bytes, &[]).unwrap_err();
+        files.append(SHARD, &["later".into()]).unwrap();
+        disk.faults().fail_next_sync(Device::Payloads);
+        files.sync().now_or_never().unwrap().unwrap_err();
+        disk.open_payloads().erase(segment.id, erased, &[]).unwrap();
+        let left = disk.copy().faults().payload_locations();
+        assert!(!left.iter().any(|it| stored[..count].contains(it)), "{count}: {left:?}");
     }
 }
 
