@@ -140,8 +140,13 @@ impl Cluster {
     /// result to the catalog.
     async fn change(&self, shard: &Shard, placement: Placement) -> Result<(), String> {
         let text = |error: ControlError| error.to_string();
-        // Earlier releases could report a change as done after its first step.
-        let unfinished = || shard.is_joint().then(|| shard.status().voters);
+        // A move may have been canceled after its first step, or been reported as done then by an
+        // earlier release. In both cases, the catalog's voters are the ones to keep.
+        let unfinished = || {
+            let members = shard.is_joint().then(|| shard.status().voters)?;
+            let has_all = placement.voters.iter().all(|voter| members.contains(voter));
+            Some(if has_all { placement.voters.clone() } else { members })
+        };
         let target = placement.target.clone().or_else(unfinished);
         if let Some(target) = target.filter(|_| placement.initialized) {
             let status = shard.status();
