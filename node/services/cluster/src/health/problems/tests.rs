@@ -1,7 +1,11 @@
 //! Tests of the problems that are reported for unhealthy clusters.
 
+use kontiki_proto::node::fitness::{Link, Slowness};
+use kontiki_proto::node::{Fitness, StatusResponse};
+
 use super::*;
 use crate::describe::{DiskSpace, ReplicaDescription};
+use crate::health::{Reports, fitness};
 
 fn node(node: u32) -> NodeDescription {
     NodeDescription {
@@ -252,4 +256,47 @@ fn slow_nodes_are_not_unreachable_and_get_no_advice_for_a_disaster() {
     assert!(find_problems(&emptied, 3, &late[..2])[0].advice.contains(RECOVER));
     let problems = find_problems(&description, 3, &late[..1]);
     assert!(problems[0].advice.starts_with("restart nodes 2 and 3,"), "{problems:?}");
+}
+
+/// Returns the reports of nodes 1 to 3, of which the first has this fitness.
+fn reports_with(fitness: Fitness) -> Reports {
+    let report = |fitness| StatusResponse { fitness, ..StatusResponse::default() }.into();
+    [1, 2, 3].map(NodeId).into_iter().zip([Some(fitness), None, None].map(report)).collect()
+}
+
+#[test]
+fn health_fails_while_no_quorum_responds_within_the_lease() {
+    let problem = |round_trips_ms: [Option<u64>; 2]| {
+        let link = |(node, round_trip_ms)| Link { node, round_trip_ms, ..Link::default() };
+        let links = (2..).zip(round_trips_ms).map(link).collect();
+        let reports = reports_with(Fitness { links, ..Fitness::default() });
+        fitness::lease_too_short(&cluster(), &reports, Duration::from_millis(340))
+    };
+    for round_trips_ms in [[Some(400), Some(250)], [Some(400), None], [None, None]] {
+        assert_eq!(problem(round_trips_ms), None, "{round_trips_ms:?}");
+    }
+    let problem = problem([Some(500), Some(400)]).unwrap();
+    assert!(problem.text.starts_with("shards 0 and 1 cannot commit writes"), "{problem:?}");
+    assert!(problem.advice.contains("set raft.round_trip_ms_max to 400"), "{problem:?}");
+    assert!(!ClusterDescription { problems: vec![problem], ..cluster() }.is_healthy());
+}
+
+#[test]
+fn a_cut_link_is_named_instead_of_its_far_end_and_a_slow_node_only_warns() {
+    let slowness = Some(Slowness { disk: true, delay_ms: 400, usual_ms: 5, since_ms: 0 });
+    let reports = reports_with(Fitness { slowness, ..Fitness::default() });
+    let mut description = cluster();
+    fitness::add_problems(&mut description, &reports, (vec![NodeId(1)], false));
+    let expected = "node 1 is slow, and gives up its leaderships: its syncs take 400 ms, and those \
+                    of most nodes 5 ms";
+    assert_eq!(description.problems[0].text, expected);
+    assert!(description.is_healthy());
+
+    description.nodes[1].reachable = false;
+    description.problems = find_problems(&description, 3, &[]);
+    let reports = reports_with(Fitness { cut_nodes: vec![2], ..Fitness::default() });
+    fitness::add_problems(&mut description, &reports, (Vec::new(), false));
+    let texts = Vec::from_iter(description.problems.iter().map(|it| it.text.as_str()));
+    assert_eq!(texts, ["the link between nodes 1 and 2 does not work"]);
+    assert!(!description.is_healthy());
 }
