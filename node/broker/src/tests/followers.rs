@@ -19,7 +19,7 @@ async fn read(node: &TestNode, routing: Routing, offset: u64) -> Result<usize, K
 }
 
 #[tokio::test]
-async fn a_follower_serves_records_only_while_it_keeps_up_and_reports_no_other_error() {
+async fn a_follower_serves_records_only_while_it_keeps_up_and_forwards_other_fetches() {
     let cluster = three_nodes(Options::default()).await;
     cluster.nodes[&1].create("t", 1, Overrides::default()).await;
     cluster.nodes[&1].produce("t", 0, vec![record(b"a"); 2]).await.unwrap();
@@ -27,14 +27,19 @@ async fn a_follower_serves_records_only_while_it_keeps_up_and_reports_no_other_e
     let serves = async |offset, count| read(follower, Routing::Replica, offset).await == Ok(count);
     crate::testing::eventually("the follower serves", async || serves(0, 2).await).await;
     assert_eq!(read(follower, Routing::LeaderOnly, 0).await, Err(Kind::NotLeader));
-    assert_eq!(read(follower, Routing::Replica, 9).await, Err(Kind::NotLeader));
+    let out_of_range = read(leader, Routing::LeaderOnly, 9).await;
+    assert!(out_of_range.is_err_and(|kind| kind != Kind::NotLeader));
+    assert_eq!(read(follower, Routing::Replica, 9).await, out_of_range);
 
     cluster.cut(follower.session.node().0);
     leader.produce("t", 0, vec![record(b"b"); 2]).await.unwrap();
     // The client has read on the leader. It must not be told that its offset does not exist.
-    assert_eq!(read(follower, Routing::Replica, 4).await, Err(Kind::NotLeader));
-    let refers = async || read(follower, Routing::Replica, 2).await == Err(Kind::NotLeader);
-    crate::testing::eventually("it notices that it is cut off", refers).await;
+    let is_refused = async |offset| {
+        let outcome = read(follower, Routing::Replica, offset).await;
+        matches!(outcome, Err(Kind::NotLeader | Kind::Unavailable))
+    };
+    assert!(is_refused(4).await);
+    assert!(is_refused(2).await, "it has noticed that it is cut off");
     cluster.heal(follower.session.node().0);
     crate::testing::eventually("it has caught up", async || serves(2, 2).await).await;
 }

@@ -94,14 +94,12 @@ impl Log {
         routing: Routing,
     ) -> Result<Vec<Result<PartitionBatches, Error>>, Error> {
         let requested = fetch.partitions.len();
-        let replica = (routing == Routing::Replica).then(|| self.node.raft.shard(shard)).flatten();
-        let (parts, payloads) = match replica.filter(|it| !it.role().leads) {
-            Some(replica) => Box::pin(follower::fetch(self, &replica, &fetch, deadline)).await?,
-            None => {
-                let routing =
-                    if routing == Routing::Forward { routing } else { Routing::LeaderOnly };
-                self.node.read(shard, call::Fetch(fetch), deadline, routing).await?
-            }
+        let leads = || self.node.raft.shard(shard).is_some_and(|replica| replica.role().leads);
+        let (parts, payloads) = if routing == Routing::Replica && !leads() {
+            Box::pin(follower::fetch(self, shard, fetch, deadline)).await?
+        } else {
+            let routing = if routing == Routing::Forward { routing } else { Routing::LeaderOnly };
+            self.node.read(shard, call::Fetch(fetch), deadline, routing).await?
         };
         let mut payloads = payloads?;
         let count = |part: &wire::FetchedPart| match part {

@@ -1,5 +1,6 @@
-//! Remembers which partitions of a connection were redirected to a follower (KIP-392). The follower
-//! may send the client back for a reason that the leader does not see.
+//! Remembers which partitions of a connection were redirected to a follower (KIP-392). A client
+//! may return for a reason that the leader does not see: the follower has reported an offset out of
+//! range, cannot reach the leader, or does not serve fetches.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -36,7 +36,7 @@ pub(crate) async fn fetch(log: &Arc<Log>, request: &Request) -> Result<Outcomes,
     let started = Instant::now();
     let outcomes = attempt(log, request, started).await?;
     // A client that finds leaders itself treats a move like a leader change.
-    if request.routing != Routing::Forward || !outcomes.iter().any(is_moved) {
+    if request.routing == Routing::LeaderOnly || !outcomes.iter().any(is_moved) {
         return Ok(outcomes);
     }
     Box::pin(follow_moves(log, request, started, outcomes)).await

@@ -1,6 +1,6 @@
 //! Serves fetches on a follower (KIP-392). It has applied only committed entries, so it can be
-//! behind but never wrong. Only the leader reports the errors of a partition, because a client may
-//! react to them by resetting its offset.
+//! behind but never wrong. A fetch that it cannot serve is forwarded to the leader: several clients
+//! stay on a follower after an error, and only the leader may make a client reset its offset.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_raft::Shard;
-use kontiki_shards::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Fetch, FetchedPart, PeerRequest as _, call};
+use kontiki_shards::{Error, Routing};
 use kontiki_storage::id::ShardId;
 use tokio::time::{Instant, timeout};
 
@@ -20,15 +20,17 @@ use crate::Log;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time in which it must then apply what the leader had committed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time beyond a fetch's wait after which a follower with a stalled disk refuses it.
+/// After a failed check, fetches are forwarded for this long, instead of each waiting for another.
+const BEHIND_INTERVAL: Duration = Duration::from_secs(10);
+/// The time beyond a fetch's wait after which a follower stops waiting for its disk or its leader.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// For each shard, the time at which this node's replica last passed its check.
+/// For each shard, the time of this node's last check of its replica, and whether it passed.
 #[derive(Debug, Default)]
-pub(crate) struct Followers(Mutex<HashMap<ShardId, Instant>>);
+pub(crate) struct Followers(Mutex<HashMap<ShardId, (Instant, bool)>>);
 
 impl Followers {
-    fn lock(&self) -> MutexGuard<'_, HashMap<ShardId, Instant>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<ShardId, (Instant, bool)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -39,7 +41,8 @@ impl Followers {
             _ if reading.replica.has_failed() || reading.replica.is_withdrawn() => {
                 Err(not_leader(reading.replica))
             }
-            Some(at) if at.elapsed() < CHECK_INTERVAL => Ok(()),
+            Some((at, true)) if at.elapsed() < CHECK_INTERVAL => Ok(()),
+            Some((at, false)) if at.elapsed() < BEHIND_INTERVAL => Err(not_leader(reading.replica)),
             Some(_) | None => self.catch_up(reading).await,
         }
     }
@@ -47,11 +50,10 @@ impl Followers {
     /// Waits until the replica has applied all that is committed now.
     pub(super) async fn catch_up(&self, reading: &ReadContext<'_>) -> Result<(), Error> {
         let (now, replica) = (Instant::now(), reading.replica);
-        if !reading.node.catches_up(replica, reading.deadline.min(now + CATCH_UP_TIMEOUT)).await {
-            return Err(not_leader(replica));
-        }
-        self.lock().insert(replica.id(), Instant::now());
-        Ok(())
+        let deadline = reading.deadline.min(now + CATCH_UP_TIMEOUT);
+        let has_caught_up = reading.node.catches_up(replica, deadline).await;
+        self.lock().insert(replica.id(), (Instant::now(), has_caught_up));
+        if has_caught_up { Ok(()) } else { Err(not_leader(replica)) }
     }
 }
 
@@ -59,22 +61,29 @@ fn not_leader(replica: &Shard) -> Error {
     Error::not_leader(&format!("shard {}", replica.id()), None)
 }
 
+/// Serves a fetch on a node that does not lead the shard, and may have no replica of it.
 pub(super) async fn fetch(
     log: &Log,
-    replica: &Shard,
-    fetch: &Fetch,
+    shard: ShardId,
+    mut fetch: Fetch,
     deadline: Instant,
 ) -> Result<(Vec<FetchedPart>, Result<Vec<Bytes>, Error>), Error> {
-    if log.node.is_stopping() {
-        return Err(not_leader(replica));
+    let (node, started) = (&log.node, Instant::now());
+    let wait = Duration::from_millis(fetch.wait_ms.into());
+    if let Some(replica) = node.raft.shard(shard).filter(|_| !node.is_stopping()) {
+        let reading = ReadContext { node, replica: &replica, deadline, started };
+        let read = super::records::fetch(&reading, &fetch, Some(&log.followers));
+        if let Ok(Ok(ReadOutput { response, payloads })) = timeout(wait + READ_TIMEOUT, read).await
+        {
+            let parts = call::Fetch::parse(response)?;
+            if parts.iter().all(|part| matches!(part, FetchedPart::Done(_))) {
+                return Ok((parts, Ok(payloads)));
+            }
+        }
     }
-    let reading = ReadContext { node: &log.node, replica, deadline, started: Instant::now() };
-    let limit = Duration::from_millis(fetch.wait_ms.into()) + READ_TIMEOUT;
-    let read = timeout(limit, super::records::fetch(&reading, fetch, Some(&log.followers))).await;
-    let Ok(Ok(ReadOutput { response, payloads })) = read else { return Err(not_leader(replica)) };
-    let mut parts = call::Fetch::parse(response)?;
-    for part in parts.iter_mut().filter(|part| matches!(part, FetchedPart::Failed(_))) {
-        *part = Err(not_leader(replica)).into();
-    }
-    Ok((parts, Ok(payloads)))
+    let wait = wait.saturating_sub(started.elapsed());
+    fetch.wait_ms = u32::try_from(wait.as_millis()).unwrap_or(fetch.wait_ms);
+    // The client may still reach a leader that this node cannot.
+    let deadline = deadline.min(Instant::now() + wait + READ_TIMEOUT);
+    node.read(shard, call::Fetch(fetch), deadline, Routing::Forward).await
 }
