@@ -204,6 +204,7 @@ impl Broker {
             clients: Default::default(),
             readers: Default::default(),
             findings: Default::default(),
+            owners: Default::default(),
         });
         services.node.attach(Arc::downgrade(&services) as _);
         services.node.attach_validator(Arc::downgrade(&services.schemas) as _);

@@ -7,11 +7,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kontiki_proto::node::GatewayMessage;
+use kontiki_storage::id::NodeId;
 
 use crate::broker::Broker;
+use crate::owners;
+use crate::services::Services;
 
 /// Timeout for each peer's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The query for a node's shortage of client memory, and the start of a response that reports one.
+pub(crate) const MEMORY_QUERY: &str = "kontiki.memory:";
 
 /// Answers a query from another node for this node's protocol state, such as its client
 /// connections.
@@ -52,27 +57,17 @@ impl Broker {
     /// Sends a query about protocol state, such as client connections, to all reachable nodes.
     /// Returns the responses that arrive in time.
     pub async fn query_gateways(&self, request: Bytes) -> Vec<Bytes> {
-        let (cluster, node, request) = (self.overview(), self.node(), &request);
-        let others = cluster.nodes.iter().map(|it| it.node);
-        let others = others.filter(|other| *other != node.id && node.raft.reachable(*other));
-        let pending: Vec<_> = others
-            .map(|other| async move {
-                let mut peer = node.router.peer(other)?;
-                let pending = peer.ask_gateway(GatewayMessage { body: request.clone() });
-                Some(
-                    tokio::time::timeout(RESPONSE_TIMEOUT, pending)
-                        .await
-                        .ok()?
-                        .ok()?
-                        .into_inner()
-                        .body,
-                )
-            })
-            .collect();
-        join_all(pending).await.into_iter().flatten().chain([self.respond(request)]).collect()
+        let cluster = self.overview();
+        let others = cluster.nodes.iter().filter(|it| it.node != self.node().id);
+        let pending: Vec<_> =
+            others.map(|it| self.services.query(it.node, request.clone())).collect();
+        join_all(pending).await.into_iter().flatten().chain([self.respond(&request)]).collect()
     }
 
     pub(crate) fn respond(&self, request: &[u8]) -> Bytes {
+        if let Some(response) = self.services.respond(request) {
+            return response;
+        }
         let Responders { by_prefix, fallback } = &*self.responders;
         let responses: Vec<Bytes> = by_prefix
             .lock()
@@ -86,5 +81,29 @@ impl Broker {
             return fallback.get().map(|responder| responder(request)).unwrap_or_default();
         }
         Bytes::from(responses.concat::<u8>())
+    }
+}
+
+impl Services {
+    /// Sends a query to one node. Returns `None` if it does not respond in time. For this node
+    /// itself, only the queries of [`respond`](Self::respond) are answered.
+    pub(crate) async fn query(&self, node: NodeId, body: Bytes) -> Option<Bytes> {
+        if node == self.node.id {
+            return self.respond(&body);
+        }
+        let mut peer = self.node.router.peer(node).filter(|_| self.node.raft.reachable(node))?;
+        let pending = peer.ask_gateway(GatewayMessage { body });
+        Some(tokio::time::timeout(RESPONSE_TIMEOUT, pending).await.ok()?.ok()?.into_inner().body)
+    }
+
+    /// Answers the queries that need no gateway, and so are answered from the node's start on.
+    fn respond(&self, request: &[u8]) -> Option<Bytes> {
+        if request == MEMORY_QUERY.as_bytes() {
+            let shortage = self.node.memory.shortage();
+            return Some(
+                shortage.map(|it| format!("{MEMORY_QUERY}{it}")).unwrap_or_default().into(),
+            );
+        }
+        request.strip_prefix(owners::QUERY.as_bytes()).map(|id| self.owners.respond(id))
     }
 }

@@ -33,6 +33,7 @@ mod gateways;
 pub mod headers;
 mod history;
 pub mod limits;
+mod owners;
 mod peer;
 mod services;
 mod session;
@@ -57,8 +58,8 @@ pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, inspection, requests};
 pub use kontiki_schemas as schemas;
 pub use kontiki_shards::{
-    Backoff, BatchGaps, Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, boxed,
-    error, memory, options, trace, validation,
+    Backoff, BatchGaps, Code, DeclarationTurn, Error, InvalidOption, Kind, Options, Routing,
+    ShutdownGuard, boxed, error, memory, options, trace, validation,
 };
 pub use kontiki_state::accounting;
 pub use kontiki_state::catalog::{
@@ -73,6 +74,7 @@ pub use kontiki_transactions as transactions;
 pub use kontiki_transactions::feeds;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};
+pub use self::owners::{Owner, OwnerState};
 pub use self::peer::PeerService;
 pub use self::session::{
     Destination, HIDDEN, Listener, Operation, Protocol, Publisher, Session, require_share,

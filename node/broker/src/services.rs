@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use crate::activity::{LocalReaders, Sampler};
 use crate::connections::ConnectionRegistry;
 use crate::diagnosis::{LatestFindings, RecentClients};
+use crate::owners::Owners;
 
 /// The services of one node, shared by all sessions.
 pub(crate) struct Services {
@@ -45,6 +46,7 @@ pub(crate) struct Services {
     pub(crate) clients: RecentClients,
     pub(crate) readers: LocalReaders,
     pub(crate) findings: LatestFindings,
+    pub(crate) owners: Owners,
 }
 
 impl ReadHandler for Services {

@@ -2,15 +2,19 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kontiki_access::Kind;
+use kontiki_cluster::ClusterDescription;
 use kontiki_groups::coordinator::Committer;
 use kontiki_queues::Receive;
 use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
+use kontiki_storage::id::NodeId;
 use tokio::time::{Instant, sleep};
 
 use crate::activity::{GroupUse, VisibleActivity};
 use crate::counters::Verb;
 use crate::diagnosis::{self, ClientInfo, Diagnosis, LIMIT_MAX, Query, Visitor};
+use crate::gateways::MEMORY_QUERY;
 use crate::session::Session;
 
 /// The longest wait for complete statistics, and the interval at which they are checked.
@@ -63,6 +67,17 @@ impl Session {
         let mut found = self.services.findings.select(activity, query);
         Box::pin(diagnosis::name_clients(&self.services, &mut found.findings)).await;
         found
+    }
+
+    /// Returns the nodes of `cluster` that are low on client memory, each with a description.
+    #[boxed]
+    pub async fn memory_shortages(&self, cluster: &ClusterDescription) -> Vec<(NodeId, String)> {
+        let ask = |node: NodeId| async move {
+            let response = self.services.query(node, MEMORY_QUERY.into()).await?;
+            Some((node, str::from_utf8(&response).ok()?.strip_prefix(MEMORY_QUERY)?.to_owned()))
+        };
+        let pending: Vec<_> = cluster.nodes.iter().map(|it| ask(it.node)).collect();
+        join_all(pending).await.into_iter().flatten().collect()
     }
 
     /// Returns a queue's consumers on all nodes, starting with the one with the oldest lease.

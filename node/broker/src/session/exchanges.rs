@@ -41,6 +41,7 @@ impl Session {
         create: CreateExchange,
         requested: Option<&str>,
     ) -> Result<bool, Error> {
+        let _turn = self.turn().await;
         let (verb, source) = (Verb::CreateExchange, (Kind::Exchange, create.name.as_str()));
         let detail = || format!("kind={} {}", create.kind, alternate(create.alternate.as_deref()));
         let call = self.caller.start_with(verb, &create.name, detail)?;
@@ -58,6 +59,7 @@ impl Session {
     /// The exchange does not exist, a value is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_exchange(&self, mut alter: AlterExchange) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let (verb, named) = (Verb::AlterExchange, alter.alternate.as_deref());
         let call = self.caller.start_with(verb, &alter.name, || alternate(named))?;
         let source = (Kind::Exchange, alter.name.as_str());
@@ -88,6 +90,7 @@ impl Session {
         remove: Vec<String>,
         expected: Option<Labels>,
     ) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let detail = || format!("set={:?} remove={remove:?}", set.keys());
         let call = self.caller.start_with(Verb::AlterExchange, name, detail)?;
         let call = call.ensure(self.check_labels(set.keys().map(String::as_str)))?;
@@ -110,6 +113,7 @@ impl Session {
     /// The exchange does not exist or is in use, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<u64, Error> {
+        let _turn = self.turn().await;
         let call = self.caller.start(Verb::DeleteExchange, name)?;
         let result = self.services.queues.delete_exchange(name, if_unused).await;
         call.finish(result)
@@ -151,6 +155,7 @@ impl Session {
     /// An unknown exchange or queue, invalid arguments, a limit, or an unavailable catalog.
     #[boxed]
     pub async fn bind(&self, binding: BindingSpec) -> Result<bool, Error> {
+        let _turn = self.turn().await;
         let call = self.start_bind(Verb::Bind, &binding)?;
         // Any protocol can set the argument that names an SNS subscription's dead-letter queue.
         let dead_letter = sns::dead_letter_queue(&binding.arguments).map(Destination::Queue);
@@ -180,6 +185,7 @@ impl Session {
         mut binding: BindingSpec,
         id: Option<u64>,
     ) -> Result<bool, Error> {
+        let _turn = self.turn().await;
         let call = self.start_bind(Verb::Unbind, &binding)?;
         let call = call.ensure(self.restore_arguments(&mut binding, id))?;
         call.finish(self.services.queues.unbind(binding).await)

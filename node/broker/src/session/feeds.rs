@@ -25,6 +25,7 @@ impl Session {
     /// invalid.
     #[boxed]
     pub async fn create_feed(&self, create: CreateFeed) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let (subscription, queue) = (&create.subscription, &create.queue);
         let detail = || format!("pattern={:?} queue={queue:?}", subscription.pattern);
         let call = self.caller.start_with(Verb::CreateFeed, &subscription.name, detail)?;
@@ -47,6 +48,7 @@ impl Session {
         create: CreateFeed,
         owner: Option<FeedOwner>,
     ) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let (NewSubscription { name, pattern, .. }, queue) = (&create.subscription, &create.queue);
         let detail = || {
             let owner =
@@ -69,6 +71,7 @@ impl Session {
     /// name is in use.
     #[boxed]
     pub async fn create_topic_feed(&self, feed: NewFeed) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let (verb, NewFeed { name, topic, queue, .. }) = (Verb::CreateFeed, &feed);
         let detail = || format!("topic={topic:?} queue={queue:?}");
         let call = self.caller.start_with(verb, name, detail)?;

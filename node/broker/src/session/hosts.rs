@@ -4,16 +4,17 @@ use std::sync::Arc;
 
 use kontiki_access::{Kind, Pattern, Permission, Right, Scope};
 use kontiki_queues::DeleteIf;
-use kontiki_shards::{Code, Error, RetryPolicy, boxed};
+use kontiki_shards::{Code, DeclarationTurn, Error, RetryPolicy, boxed};
 use kontiki_state::catalog::{
     CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host,
 };
-use kontiki_storage::id::TopicId;
+use kontiki_storage::id::{NodeId, TopicId};
 use serde_json::Value;
 
 use crate::counters::Verb;
-use crate::session::Session;
+use crate::owners::{self, Owner, OwnerState};
 use crate::session::audit::Call;
+use crate::session::{Protocol, Session};
 
 /// Users with this role may set policies in the virtual hosts that they can access.
 const POLICYMAKER: &str = "policymaker";
@@ -31,6 +32,36 @@ impl Session {
     /// clients do not retry. Returns whether the node's copy of the catalog is current.
     pub async fn await_catalog_lease(&self) -> bool {
         self.services.node.catalog.await_renewal().await
+    }
+
+    /// Waits until a declaration may start; see [`Node::declaration_turn`]. Only the AMQP gateway
+    /// calls this, because one of its methods makes several calls.
+    ///
+    /// [`Node::declaration_turn`]: kontiki_shards::Node::declaration_turn
+    pub async fn declaration_turn(&self) -> DeclarationTurn<'_> {
+        self.services.node.declaration_turn().await
+    }
+
+    /// Waits for the turn of a single call. AMQP methods already have one, and the management API
+    /// limits its concurrent requests.
+    pub(super) async fn turn(&self) -> Option<DeclarationTurn<'_>> {
+        match self.caller.protocol == Protocol::Amqp {
+            true => None,
+            false => Some(self.declaration_turn().await),
+        }
+    }
+
+    /// Registers the client's connection as a possible owner of exclusive queues.
+    #[must_use]
+    pub fn register_owner(&self) -> Owner {
+        self.services.owners.register(self.unique_name())
+    }
+
+    /// Asks `node` for the state of its owner `id`.
+    #[boxed]
+    pub async fn owner_state(&self, node: u32, id: &str) -> OwnerState {
+        let query = format!("{}{id}", owners::QUERY).into();
+        OwnerState::parse(self.services.query(NodeId(node), query).await.as_deref())
     }
 
     /// Whether a virtual host exists.
@@ -76,6 +107,7 @@ impl Session {
     /// catalog is unavailable.
     #[boxed]
     pub async fn set_parameter(&self, parameter: Parameter) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let (verb, component) = (Verb::SetParameter, parameter.key.component);
         // Global parameters may contain credentials, so their values are not audited.
         let value = if component == Component::Global { "" } else { parameter.value.as_str() };
@@ -99,6 +131,7 @@ impl Session {
     /// unavailable.
     #[boxed]
     pub async fn clear_parameter(&self, key: ParameterKey) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let call = self.start_change(Verb::ClearParameter, &key, "")?;
         call.finish(self.change_parameters(Command::ClearParameter(key)).await)
     }
@@ -151,6 +184,7 @@ impl Session {
     /// Also those of [`Queues::close_if`](kontiki_queues::Queues::close_if).
     #[boxed]
     pub async fn delete_by_id_if(&self, id: u64, conditions: DeleteIf) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let (node, id) = (&self.services.node, TopicId(id));
         let found = node
             .catalog
@@ -192,6 +226,7 @@ impl Session {
     /// The catalog's leader does not respond in time.
     #[boxed]
     pub async fn catalog_barrier(&self) -> Result<(), Error> {
+        let _turn = self.turn().await;
         self.services.node.catalog_barrier(self.services.node.default_deadline()).await
     }
 
@@ -199,6 +234,7 @@ impl Session {
     /// telling a client that an object already exists, so that all nodes know the object.
     #[boxed]
     pub async fn await_catalog_sync(&self) {
+        let _turn = self.turn().await;
         self.services.node.sync_catalog_all().await;
     }
 

@@ -312,6 +312,7 @@ impl Session {
     /// Invalid arguments, a name in use, an exceeded limit, or an unavailable catalog.
     #[boxed]
     pub async fn create_subscription(&self, create: NewSubscription) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let detail = || format!("pattern={:?}", create.pattern);
         let call = self.caller.start_with(Verb::CreateSubscription, &create.name, detail)?;
         let result = self.services.log.create_subscription(create).await;
@@ -324,6 +325,7 @@ impl Session {
     /// The subscription does not exist or belongs to a share group, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_subscription(&self, name: &str) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let call = self.caller.start(Verb::DeleteSubscription, name)?;
         let call = call.ensure(self.services.feeds.check_not_share(name))?;
         let result = self.services.log.delete_subscription(name).await;

@@ -67,6 +67,7 @@ impl Session {
         locator: Locator,
         permit: impl FnOnce((Kind, &str), &QueueSettings) -> Result<(), Error>,
     ) -> Result<(u64, String), Error> {
+        let _turn = self.turn().await;
         // Generate the name first, so that access rules apply to it and not to the empty name.
         if create.queue.is_empty() {
             create.queue = format!("kontiki.gen-{}", self.unique_name());
@@ -110,6 +111,7 @@ impl Session {
         validate_only: bool,
         precondition: impl FnOnce(&QueueSettings) -> bool,
     ) -> Result<SettingMap, Error> {
+        let _turn = self.turn().await;
         remove_placeholders(&mut set, &mut reset);
         let detail = || audit::settings(&set, &reset, validate_only);
         let call = self.caller.start_with(Verb::AlterQueue, name, detail)?;
@@ -197,6 +199,7 @@ impl Session {
     /// The queue does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_queue(&self, name: &str) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let call = self.caller.start(Verb::DeleteQueue, name)?;
         let result = self.services.queues.delete_queue(name).await;
         call.finish(result)

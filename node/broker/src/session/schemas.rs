@@ -24,6 +24,7 @@ impl Session {
     /// an id, version or label is taken, or a limit is reached.
     #[boxed]
     pub async fn register_schema(&self, registration: Registration) -> Result<Version, Error> {
+        let _turn = self.turn().await;
         let (verb, label) = (Verb::RegisterSchema, format!("label={:?}", registration.label));
         let call = self.caller.start_with(verb, &registration.subject, || label.clone())?;
         let mut call = call.ensure(self.authorize_references(verb, &registration.definition))?;

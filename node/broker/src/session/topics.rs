@@ -48,6 +48,7 @@ impl Session {
         create: NewTopic,
         configs: Option<KafkaConfigs>,
     ) -> Result<(u64, u32), Error> {
+        let _turn = self.turn().await;
         let detail = || {
             let configs = configs.clone().unwrap_or_default();
             audit_detail(&create.settings, &[], &configs, create.validate_only)
@@ -93,6 +94,7 @@ impl Session {
         total: u32,
         validate_only: bool,
     ) -> Result<u32, Error> {
+        let _turn = self.turn().await;
         let detail = || format!("partitions={total} validate_only={validate_only}");
         let call = self.caller.start_with(Verb::AddPartitions, topic, detail)?;
         let result = self.services.topics.add_partitions(topic, total, validate_only).await;
@@ -127,6 +129,7 @@ impl Session {
         configs: KafkaConfigs,
         validate_only: bool,
     ) -> Result<SettingMap, Error> {
+        let _turn = self.turn().await;
         remove_placeholders(&mut set, &mut reset);
         let detail = || audit_detail(&set, &reset, &configs, validate_only);
         let call = self.caller.start_on_configs(Verb::AlterTopic, topic, detail)?;
@@ -163,6 +166,7 @@ impl Session {
     /// The topic does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
+        let _turn = self.turn().await;
         let call = self.caller.start(Verb::DeleteTopic, topic)?;
         let result = self.services.topics.delete_topic(topic).await;
         call.finish(result)

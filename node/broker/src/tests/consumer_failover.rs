@@ -11,7 +11,7 @@ use super::cluster::{TestCluster, three_nodes};
 use super::consumers::bodies;
 use super::node::{TestNode, eventually, node, node_of_release, node_on};
 use crate::queues::{Attachment, DeleteIf, Departure, Message, Receive};
-use crate::{Code, Error, Options};
+use crate::{Code, Error, Options, OwnerState};
 
 const SINGLE: (&str, &str) = ("single_active_consumer", "true");
 const AUTO_DELETE: (&str, &str) = ("auto_delete", "true");
@@ -111,6 +111,35 @@ async fn busy_consumers_survive_a_leader_change() {
     let deleted = retry(async || node.session.delete_by_id_if(queue.queue_id, unused).await).await;
     assert_eq!(deleted.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
     assert_eq!(bodies(Ok(node.next_messages(&active, 1).await)), ["1"]);
+}
+
+#[tokio::test]
+async fn an_exclusive_consumer_waits_while_the_one_before_it_is_in_doubt() {
+    let (cluster, [leader, failing, other]) = cluster_with(&[]).await;
+    let _old = cluster.nodes[&failing].connect("old", true).await.unwrap();
+    let refused = cluster.nodes[&leader].connect("second", true).await.unwrap_err();
+    assert_eq!(refused.code, Code::QUEUE_EXCLUSIVE);
+    cluster.cut(failing);
+    cluster.nodes[&other].connect("new", true).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_owner_is_gone_only_if_its_own_node_says_so() {
+    let cluster = three_nodes(Options::default()).await;
+    let (here, there) = (&cluster.nodes[&1].session, &cluster.nodes[&2].session);
+    let owner = there.register_owner();
+    let id = owner.id().to_owned();
+    let becomes = async |expected| {
+        let is_reported = async || here.owner_state(2, &id).await == expected;
+        crate::testing::eventually("the owner has its state", is_reported).await;
+    };
+    becomes(OwnerState::Open).await;
+    owner.begin_closing();
+    becomes(OwnerState::Closing).await;
+    drop(owner);
+    becomes(OwnerState::Gone).await;
+    cluster.cut(2);
+    assert_eq!(here.owner_state(2, &id).await, OwnerState::Unknown);
 }
 
 #[tokio::test]

@@ -227,14 +227,6 @@ impl Channel {
         }
     }
 
-    async fn handle_with_retries(&mut self, method: AMQPClass) -> Result<(), AmqpError> {
-        let mut retry = CatalogRetry::default();
-        while let Err(error) = self.handle_method(method.clone()).await {
-            retry.wait(self.conn.host().session(), error).await?;
-        }
-        Ok(())
-    }
-
     /// Starts all of the channel's pending work: publishing, delivering, settling and fetching
     /// messages. Returns true if the connection's output buffer is full.
     fn advance(&mut self) -> bool {

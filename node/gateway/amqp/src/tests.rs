@@ -13,6 +13,7 @@ mod node;
 mod permissions;
 mod publishing;
 mod read_ahead;
+mod reconnects;
 mod retries;
 mod tracking;
 mod transactions;

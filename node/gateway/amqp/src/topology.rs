@@ -26,6 +26,7 @@ mod file;
 mod host;
 mod hosts;
 mod maintenance;
+mod owner;
 mod policy;
 mod queue;
 mod settings;

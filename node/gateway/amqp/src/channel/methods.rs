@@ -1,12 +1,16 @@
 //! Dispatches channel methods to their handlers.
 
+use std::pin::pin;
+
 use amq_protocol::protocol::basic::{AMQPMethod as Basic, Ack, Nack, Reject};
 use amq_protocol::protocol::{AMQPClass, access, channel, confirm};
 use kontiki_broker::queues::Action;
+use tokio::time::sleep_until;
 
 use super::settler::requeue;
 use super::unacked::ClientAck;
 use super::{Channel, precondition_failed};
+use crate::catalog_retry::CatalogRetry;
 use crate::topology::AmqpError;
 use crate::wire::encode::method;
 
@@ -42,10 +46,59 @@ pub(super) fn unexpected_method() -> AmqpError {
     AmqpError::new(AmqpError::COMMAND_INVALID, "unexpected method from client")
 }
 
+/// Whether clients send a method in bulk when they reconnect, so that it must wait for its turn.
+fn is_declaration(method: &AMQPClass) -> bool {
+    matches!(
+        method,
+        AMQPClass::Queue(_) | AMQPClass::Exchange(_) | AMQPClass::Basic(Basic::Consume(_))
+    )
+}
+
 impl Channel {
+    /// Executes a method, and again once a stale catalog or a lost owner no longer prevents it.
+    pub(super) async fn handle_with_retries(&mut self, method: AMQPClass) -> Result<(), AmqpError> {
+        let mut retry = CatalogRetry::default();
+        loop {
+            let host = self.conn.host();
+            let turn = match is_declaration(&method) {
+                true => Some(self.renew_leases_during(host.session().declaration_turn()).await?),
+                false => None,
+            };
+            let Err(error) = self.handle_method(method.clone()).await else { return Ok(()) };
+            drop(turn);
+            let unlocked = match &error.locked_queue {
+                Some(queue) => self.renew_leases_during(host.await_unlocked(queue)).await?,
+                None => Err(error),
+            };
+            if let Err(error) = unlocked {
+                self.renew_leases_during(retry.wait(host.session(), error)).await??;
+            }
+        }
+    }
+
+    /// Awaits `wait`, which may take longer than the leases of the channel's deliveries.
+    async fn renew_leases_during<T>(
+        &mut self,
+        wait: impl Future<Output = T>,
+    ) -> Result<T, AmqpError> {
+        let mut wait = pin!(wait);
+        loop {
+            let has_messages = self.unacked.len() > 0 || self.consumers.has_undelivered();
+            tokio::select! {
+                biased;
+                done = &mut wait => return Ok(done),
+                () = sleep_until(self.next_tick), if has_messages => {
+                    self.tick()?;
+                    self.unacked.settler.start();
+                }
+                () = self.unacked.settler.complete_next() => {}
+            }
+        }
+    }
+
     /// Executes a method and sends its response. Not used for publishes, acknowledgements or
     /// `channel.close`.
-    pub(super) async fn handle_method(&mut self, method: AMQPClass) -> Result<(), AmqpError> {
+    async fn handle_method(&mut self, method: AMQPClass) -> Result<(), AmqpError> {
         let response = match method {
             AMQPClass::Basic(method) => Box::pin(self.basic(method)).await,
             AMQPClass::Queue(method) => Box::pin(self.queue(method)).await,

@@ -130,7 +130,7 @@ impl VirtualHost {
             self.authorize("create_queue", Right::Write, ResourceKind::Exchange, exchange)?;
         }
         let owner = self.owner.as_ref().filter(|_| exclusive);
-        let owner = owner.map(|owner| (self.session.node().0, owner.id.clone()));
+        let owner = owner.map(|owner| (self.session.node().0, owner.registration.id().to_owned()));
         let default_priorities = kind == QueueType::Quorum
             && !arguments.contains_key("x-max-priority")
             && self.session.has_feature_level(FeatureLevel::PRIORITY_MIN);

@@ -8,8 +8,8 @@ use kontiki_broker::{Code, Error, Kind, boxed};
 use super::hosts::lock;
 use super::{AmqpError, Queue, QueueType, VirtualHost};
 
-/// Number of a connection's exclusive queues that are deleted concurrently.
-const DELETE_CONCURRENCY: usize = 16;
+/// Number of exclusive queues that are deleted concurrently.
+pub(super) const DELETE_CONCURRENCY: usize = 16;
 
 impl VirtualHost {
     /// Deletes a queue or stream, if it exists. Returns its number of ready messages.
@@ -73,6 +73,13 @@ impl VirtualHost {
         self.as_system().find(name).ok().flatten().is_none_or(|queue| queue.auto_delete)
     }
 
+    /// Records that the connection has ended, so that other connections wait for its queues.
+    pub(crate) fn begin_closing(&self) {
+        if let Some(owner) = &self.owner {
+            owner.registration.begin_closing();
+        }
+    }
+
     /// Deletes the connection's exclusive queues. Called when the connection closes.
     #[boxed]
     pub async fn close(&self) {
@@ -81,19 +88,19 @@ impl VirtualHost {
         let discard = |name: String| async move {
             if let Ok(Some(queue)) = self.as_system().find(&name)
                 && self.owns(&queue)
+                && let Err(error) = self.discard(&queue).await
             {
-                self.discard(&queue).await;
+                tracing::debug!(queue = queue.native, %error, "failed to delete exclusive queue; \
+                     retrying");
             }
         };
         stream::iter(names).for_each_concurrent(DELETE_CONCURRENCY, discard).await;
     }
 
     /// Deletes an exclusive queue. If this fails, the maintenance task deletes it later.
-    pub(super) async fn discard(&self, queue: &Queue) {
-        if let Err(error) = self.as_system().remove(queue, DeleteIf::default()).await {
-            tracing::debug!(queue = queue.native, %error, "failed to delete exclusive queue; \
-                 retrying");
-        }
+    pub(super) async fn discard(&self, queue: &Queue) -> Result<(), Error> {
+        let _turn = self.system.declaration_turn().await;
+        self.as_system().remove(queue, DeleteIf::default()).await
     }
 
     async fn remove(&self, queue: &Queue, conditions: DeleteIf) -> Result<(), Error> {

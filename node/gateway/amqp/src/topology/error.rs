@@ -16,6 +16,8 @@ pub struct AmqpError {
     pub code: u16,
     /// The reply text, `CODE_NAME - reason`; at most 255 bytes.
     pub text: String,
+    /// The exclusive queue of another connection that has caused the error.
+    pub(crate) locked_queue: Option<String>,
 }
 
 macro_rules! codes {
@@ -63,7 +65,7 @@ impl AmqpError {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX - 3));
             text.push_str("...");
         }
-        Self { code, text }
+        Self { code, text, locked_queue: None }
     }
 
     pub(super) fn precondition(reason: impl Display) -> Self {

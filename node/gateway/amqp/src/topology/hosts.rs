@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use kontiki_broker::{Broker, Client, Session};
+use kontiki_broker::{Broker, Client, Owner, Session};
 use tokio::sync::watch;
 
 use super::{AmqpError, VirtualHost};
@@ -29,7 +29,7 @@ pub(super) struct HostsState {
 
 /// A connection's identity as the owner of exclusive queues.
 pub(super) struct QueueOwner {
-    pub(super) id: String,
+    pub(super) registration: Owner,
     host: Arc<str>,
     pub(super) queues: Mutex<BTreeSet<String>>,
     pub(super) hosts: Hosts,
@@ -39,13 +39,13 @@ impl Drop for QueueOwner {
     fn drop(&mut self) {
         let mut connections = lock(&self.hosts.0.connections);
         if let Some(ids) = connections.get_mut(&self.host) {
-            ids.remove(&self.id);
+            ids.remove(self.registration.id());
             if ids.is_empty() {
                 connections.remove(&self.host);
             }
         }
         drop(connections);
-        lock(&self.hosts.0.unchecked).insert(std::mem::take(&mut self.id));
+        lock(&self.hosts.0.unchecked).insert(self.registration.id().to_owned());
     }
 }
 
@@ -67,7 +67,7 @@ impl Hosts {
         session: Session,
         name: &str,
     ) -> Result<VirtualHost, AmqpError> {
-        let id = session.unique_name();
+        let registration = session.register_owner();
         let mut host = VirtualHost::open(broker, session, name).map_err(not_allowed)?;
         let limit = host.limit("max-connections");
         let mut connections = lock(&self.0.connections);
@@ -78,9 +78,14 @@ impl Hosts {
                 format!("access to vhost '{name}' refused: connection limit ({limit}) is reached");
             return Err(AmqpError::new(AmqpError::NOT_ALLOWED, reason));
         }
-        connections.entry(Arc::clone(&host.name)).or_default().insert(id.clone());
+        connections.entry(Arc::clone(&host.name)).or_default().insert(registration.id().to_owned());
         let (queues, hosts) = (Mutex::default(), self.clone());
-        host.owner = Some(Arc::new(QueueOwner { id, host: Arc::clone(&host.name), queues, hosts }));
+        host.owner = Some(Arc::new(QueueOwner {
+            registration,
+            host: Arc::clone(&host.name),
+            queues,
+            hosts,
+        }));
         Ok(host)
     }
 }

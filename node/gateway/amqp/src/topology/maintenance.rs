@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::cluster::ClusterDescription;
 use kontiki_broker::{Broker, Component, FeatureLevel, Parameter, Session, boxed, host};
 use tokio::time::Instant;
 
+use super::delete::DELETE_CONCURRENCY;
 use super::host::system_session;
 use super::hosts::lock;
 use super::{AmqpError, Hosts, Queue, QueueType, VirtualHost};
@@ -165,11 +167,13 @@ impl Hosts {
                 (state.limits_ready, state.applied) = (limits_ready, None);
             }
         }
-        for queue in self.orphans(state, &cluster) {
+        let delete = |queue: u64| async move {
             if let Err(error) = session.delete_by_id(queue).await {
                 tracing::debug!(queue, %error, "failed to delete exclusive queue; retrying");
             }
-        }
+        };
+        let orphans = stream::iter(self.orphans(state, &cluster));
+        orphans.for_each_concurrent(DELETE_CONCURRENCY, delete).await;
         state.spared_passes = (state.spared_passes + 1) % SPARED_PASSES;
         if state.grace > 0 {
             state.grace -= 1;

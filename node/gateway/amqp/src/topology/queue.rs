@@ -193,7 +193,8 @@ impl VirtualHost {
     pub fn queue(&self, name: &str) -> Result<Queue, AmqpError> {
         let queue = self.inspect_queue(name)?;
         if queue.exclusive && !self.owns(&queue) {
-            return Err(self.locked_error(name));
+            let locked_queue = Some(name.to_owned());
+            return Err(AmqpError { locked_queue, ..self.locked_error(name) });
         }
         Ok(queue)
     }
@@ -273,7 +274,7 @@ impl VirtualHost {
 
     pub(super) fn owns(&self, queue: &Queue) -> bool {
         let ids = self.owner.as_ref().zip(queue.declaration.owner.as_ref());
-        ids.is_some_and(|(owner, (_, id))| owner.id == *id)
+        ids.is_some_and(|(owner, (_, id))| owner.registration.id() == id)
     }
 
     pub(super) fn locked_error(&self, name: &str) -> AmqpError {

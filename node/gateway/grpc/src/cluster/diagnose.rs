@@ -36,6 +36,19 @@ pub(super) async fn diagnose(
     {
         let problems = cluster.problems.iter().cloned().chain(service.session.grace_notice());
         response.problems = problems.map(problem_to_wire).collect();
+        for (node, shortage) in service.session.memory_shortages(&cluster).await {
+            response.problems.push(v1::Problem {
+                severity: v1::Severity::Warning.into(),
+                kind: "low_client_memory".to_owned(),
+                text: format!("node {node} is low on client memory: {shortage}"),
+                advice: "spread the clients over more nodes, or raise \
+                         `broker.memory.client_bytes_max` (docs/runbooks/client-memory.md)"
+                    .to_owned(),
+                since_ms: cluster.time_ms,
+                nodes: vec![node.0],
+                shards: Vec::new(),
+            });
+        }
     }
     Ok(response)
 }

@@ -29,6 +29,7 @@ struct Gateway {
     consumers: BTreeMap<ConsumerRef, u64>,
     rounds: u64,
     silent_rounds: u32,
+    heard_at: Option<Instant>,
 }
 
 impl Gateway {
@@ -152,9 +153,19 @@ impl ShardConsumers {
     pub fn heartbeat(&mut self, gateway: u64) -> bool {
         let Some(gateway) = self.gateways.get_mut(&gateway) else { return true };
         if !gateway.is_expired() {
-            gateway.silent_rounds = 0;
+            (gateway.silent_rounds, gateway.heard_at) = (0, Some(Instant::now()));
         }
         !gateway.is_expired()
+    }
+
+    /// Whether a queue has consumers, and all are on gateways that were silent from `since` on.
+    #[must_use]
+    pub fn are_in_doubt(&self, queue: PartitionId, since: Instant) -> bool {
+        let is_silent = |row: &ConsumerRow| {
+            let gateway = row.gateway.and_then(|id| self.gateways.get(&id));
+            gateway.is_some_and(|gateway| gateway.heard_at < Some(since))
+        };
+        self.queues.get(&queue).is_some_and(|entry| entry.rows.values().all(is_silent))
     }
 
     /// Returns the consumers of a gateway.

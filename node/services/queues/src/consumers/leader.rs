@@ -1,11 +1,12 @@
 //! Serves the requests of consumers on their queue's leader.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::{ReadContext, deleted_error};
 use kontiki_shards::wire::{Attachment, Consumer, ConsumerEvent, Receive, Response};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_shards::{Backoff, Code, Error, Kind};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{
@@ -23,6 +24,10 @@ use crate::consumers::{
 use crate::messages::message::group_hash;
 use crate::state::Queues;
 use crate::waiter::Identity;
+
+/// The longest wait for the consumers that exclude a new one to send a heartbeat or be detached.
+const DOUBT_TIMEOUT: Duration = Duration::from_secs(10);
+const DOUBT_BACKOFF: Backoff = Backoff::from_millis(10, 100);
 
 /// Returns the key of the polling consumer with this id. It is even, and not 0.
 #[must_use]
@@ -192,7 +197,8 @@ async fn attach(
     attachment: Attachment,
 ) -> Result<(), Error> {
     let Attachment { key, gateway, priority, epoch, unseen_from, .. } = attachment;
-    let (is_alive, is_current) = queues.index.with(queue.reading.replica.id(), |all| {
+    let (replica, since) = (queue.reading.replica, Instant::now());
+    let (is_alive, is_current) = queues.index.with(replica.id(), |all| {
         (all.heartbeat(gateway), all.find((queue.id, key), epoch).is_some())
     });
     let change = if !is_alive {
@@ -212,6 +218,17 @@ async fn attach(
         let row = ConsumerRow { id, priority, is_exclusive, gateway, ..ConsumerRow::default() };
         ConsumerChange::Attach { key, row, replaces }
     };
+    match queue.submit(change.clone()).await {
+        Err(error) if error.code == Code::QUEUE_EXCLUSIVE => {}
+        done => return done.map(drop),
+    }
+    // The client may have returned from a failed node, and be excluded by its own old consumer.
+    let (mut backoff, deadline) =
+        (DOUBT_BACKOFF, queue.reading.deadline.min(since + DOUBT_TIMEOUT));
+    while replica.role().leads
+        && queues.index.with(replica.id(), |all| all.are_in_doubt(queue.id, since))
+        && backoff.wait_before(deadline).await
+    {}
     queue.submit(change).await.map(drop)
 }
 
@@ -230,6 +247,7 @@ async fn detach(
     let (released, is_closed) = queue.submit(change).await?;
     queue.tracker.wake();
     if is_closed {
+        let _turn = queues.node.declaration_turn().await;
         Box::pin(queues.delete_unused(queue.id, DeleteReason::LastConsumerLeft.text())).await;
     }
     Ok(released)

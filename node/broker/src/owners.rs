@@ -1,0 +1,88 @@
+//! The connections of this node that can own exclusive queues, and the question whether such an
+//! owner still exists. Only the owner's node can answer it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+
+/// The start of a query for an owner. The owner's id follows.
+pub(crate) const QUERY: &str = "kontiki.owner:";
+
+/// The state of the connection that owns an exclusive queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OwnerState {
+    /// It is connected, or its node runs a release that cannot tell.
+    Open,
+    /// It has ended, and will delete its queues once its pending work is stored.
+    Closing,
+    /// It has closed, or its node has restarted.
+    Gone,
+    /// Its node does not respond.
+    Unknown,
+}
+
+impl OwnerState {
+    pub(crate) fn parse(response: Option<&[u8]>) -> Self {
+        match response {
+            Some(b"gone") => Self::Gone,
+            Some(b"closing") => Self::Closing,
+            Some(_) => Self::Open,
+            None => Self::Unknown,
+        }
+    }
+}
+
+/// The ids of this node's owners, and whether each is closing.
+#[derive(Default, Clone)]
+pub(crate) struct Owners(Arc<Mutex<BTreeMap<String, bool>>>);
+
+impl Owners {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn register(&self, id: String) -> Owner {
+        self.lock().insert(id.clone(), false);
+        Owner { id, all: self.clone() }
+    }
+
+    pub(crate) fn respond(&self, id: &[u8]) -> Bytes {
+        Bytes::from_static(match self.lock().get(&*String::from_utf8_lossy(id)) {
+            Some(false) => b"open",
+            Some(true) => b"closing",
+            None => b"gone",
+        })
+    }
+}
+
+/// A connection that can own exclusive queues. It is gone once this value is dropped.
+pub struct Owner {
+    id: String,
+    all: Owners,
+}
+
+impl Owner {
+    /// Returns the id, which is never used again.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Records that the connection has ended.
+    pub fn begin_closing(&self) {
+        self.all.lock().insert(self.id.clone(), true);
+    }
+
+    /// Whether the connection has ended.
+    #[must_use]
+    pub fn is_closing(&self) -> bool {
+        self.all.lock().get(&self.id) == Some(&true)
+    }
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.all.lock().remove(&self.id);
+    }
+}
