@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use amq_protocol::protocol::basic::{AMQPMethod as Basic, Ack, Nack, Reject};
-use amq_protocol::protocol::{AMQPClass, access, channel, confirm};
+use amq_protocol::protocol::{AMQPClass, access, channel, confirm, exchange, queue};
 use kontiki_broker::queues::Action;
 use tokio::time::sleep_until;
 
@@ -54,10 +54,26 @@ fn is_declaration(method: &AMQPClass) -> bool {
     )
 }
 
+/// Whether a method may be repeated although it may have taken effect. An exclusive consumer would
+/// be excluded by its first attempt.
+fn is_idempotent(method: &AMQPClass) -> bool {
+    use {exchange::AMQPMethod as Exchange, queue::AMQPMethod as Queue};
+    matches!(method, AMQPClass::Basic(Basic::Consume(consume)) if !consume.exclusive)
+        || matches!(
+            method,
+            AMQPClass::Queue(Queue::Declare(_) | Queue::Bind(_))
+                | AMQPClass::Exchange(Exchange::Declare(_) | Exchange::Bind(_))
+        )
+}
+
 impl Channel {
     /// Executes a method, and again once a stale catalog or a lost owner no longer prevents it.
     pub(super) async fn handle_with_retries(&mut self, method: AMQPClass) -> Result<(), AmqpError> {
-        let mut retry = CatalogRetry::default();
+        let mut retry = if is_idempotent(&method) {
+            CatalogRetry::idempotent()
+        } else {
+            CatalogRetry::default()
+        };
         loop {
             let host = self.conn.host();
             let turn = match is_declaration(&method) {
