@@ -3,6 +3,7 @@
 
 #![cfg(test)]
 
+mod expiry;
 mod setup;
 
 use std::time::Duration;

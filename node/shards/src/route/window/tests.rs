@@ -160,3 +160,49 @@ fn a_proposal_with_an_unknown_outcome_is_applied_in_order_or_never() {
     }
     assert!(!unknown.contains(&0), "both outcomes occur");
 }
+
+/// Adds a proposal of 3 MB to an open round, as the pipeline does.
+fn offer(
+    window: &mut Window,
+    id: u64,
+    admission: Admission,
+    seconds: u64,
+) -> oneshot::Receiver<Result<Bytes, Error>> {
+    let (responder, caller) = oneshot::channel();
+    let options = ProposeOptions::applied_by(Instant::now() + Duration::from_secs(seconds));
+    let (options, payloads) = (options.with_admission(admission), vec![vec![0; 3_000_000].into()]);
+    let request = Request { command: Bytes::new(), payloads, options, maybe_applied: false };
+    let mut proposal =
+        Proposal { id, term: 1, request, responder, shares: [None, None], slot: None };
+    if window.must_hold(&proposal) {
+        window.held.push_back(proposal);
+    } else {
+        window.admit(&mut proposal);
+        window.record_sent(proposal);
+    }
+    caller
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_settlement_overtakes_held_writes_and_only_late_expiring_ones_are_dropped() {
+    use Admission::{Expiring, Immediate, Queued};
+    let mut window = Window::new(ShardId(1), 7);
+    window.begin_round(true);
+    let offers =
+        [(Expiring, 5), (Expiring, 5), (Expiring, 5), (Queued, 5), (Expiring, 30), (Immediate, 5)];
+    let mut callers =
+        Vec::from_iter((0..).zip(offers).map(|(id, it)| offer(&mut window, id, it.0, it.1)));
+    assert_eq!(Vec::from_iter(window.sent.values().map(|it| it.id)), [0, 1, 5]);
+
+    tokio::time::advance(Duration::from_secs(3)).await;
+    window.complete(1, Ok(Bytes::new()));
+    window.drop_late(Instant::now());
+    assert_eq!(callers[2].try_recv().unwrap(), Err(Error::expired(ShardId(1))));
+    assert!(window.is_congested() && !window.can_release());
+
+    // After a refusal, the held writes still follow the refused one.
+    window.complete(3, Ok(Bytes::new()));
+    window.complete(2, Err(Error::not_leader("shard 1", None)));
+    assert_eq!(Vec::from_iter(window.begin_round(true).into_keys()), [1, 3, 4]);
+    assert!(!window.is_full());
+}
