@@ -355,9 +355,31 @@ impl Broker {
         self.cluster.is_removed()
     }
 
-    /// Resolves when the node begins to shut down, so that long-lived streams can end.
+    /// Makes a removed node send its clients elsewhere, or ends that. Returns whether it is a change.
+    pub fn set_removed(&self, is_removed: bool) -> bool {
+        self.node().set_removed(is_removed)
+    }
+
+    /// Watches whether this node serves clients.
+    #[must_use]
+    pub fn watch_serving(&self) -> tokio::sync::watch::Receiver<crate::ServingState> {
+        self.node().watch_serving()
+    }
+
+    /// Resolves when the node sends its clients elsewhere, with the reason.
+    pub async fn draining(&self) -> Error {
+        self.node().draining().await
+    }
+
+    /// Resolves when the node begins to shut down.
     pub async fn stopped(&self) {
         self.node().stopped().await;
+    }
+
+    /// Returns a guard that briefly delays the node's shutdown.
+    #[must_use]
+    pub fn shutdown_guard(&self) -> crate::ShutdownGuard {
+        self.node().shutdown_guard()
     }
 
     /// Registers the metrics of the broker and of Raft.

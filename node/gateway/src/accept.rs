@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt as _};
+use kontiki_broker::ServingState;
 use kontiki_broker::connections::{ConnectionRegistry, Registration};
 use kontiki_broker::limits::{Limit, Survey};
 use kontiki_broker::memory::{Memory, Purpose as MemoryPurpose, Share};
@@ -23,7 +24,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::budget::ConnectionBudget;
-use crate::closing::{ClosableListener, CloseSignal};
+pub use crate::closing::Audience;
+use crate::closing::{ClosableListener, CloseSignal, StateWatch};
 use crate::connection::{Connection, Transport};
 use crate::connections::{ConnectionMetrics, OpenConnectionGuard};
 use crate::peer_info::PeerInfo;
@@ -181,11 +183,15 @@ impl Acceptor {
         Self { security, ..self }
     }
 
-    /// Keeps the port and all its connections closed while `closed` is true.
+    /// Makes the port and its connections follow the state of their node.
     #[must_use]
-    pub fn closed_while(mut self, closed: watch::Receiver<bool>) -> Self {
-        self.listener.close_while(closed);
+    pub fn following(mut self, state: watch::Receiver<ServingState>, audience: Audience) -> Self {
+        (self.listener.node, self.listener.audience) = (StateWatch(state), audience);
         self
+    }
+
+    pub(crate) fn node_state(&self) -> StateWatch {
+        self.listener.node.clone()
     }
 
     /// Reserves memory for a new connection.
@@ -291,8 +297,17 @@ impl Acceptor {
         }
     }
 
-    /// Runs `handle` in a task for each connection until `stop` completes, then waits for all of
-    /// these tasks.
+    /// Like [`accept`](Self::accept), but returns `None` once the node is stopping.
+    async fn next(&mut self) -> Option<PendingConnection> {
+        tokio::select! {
+            biased;
+            () = self.node_state().stopping() => None,
+            pending = self.accept() => Some(pending),
+        }
+    }
+
+    /// Runs `handle` in a task for each connection until the node stops or `stop` completes, then
+    /// waits for all of these tasks.
     pub async fn serve<F>(self, stop: impl Future<Output = ()>, handle: impl Fn(Connection) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -301,7 +316,8 @@ impl Acceptor {
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
-                Some(Ok(connection)) = accepted.next() => {
+                connection = accepted.next() => {
+                    let Some(Ok(connection)) = connection else { break };
                     connections.spawn(handle(connection));
                 }
                 // Remove finished connection tasks, which would otherwise accumulate in the
@@ -313,23 +329,26 @@ impl Acceptor {
         while connections.join_next().await.is_some() {}
     }
 
-    /// Returns the connections that complete their handshake, as an endless stream without errors.
+    /// Returns the connections that complete their handshake, as a stream without errors. It ends,
+    /// and closes the port, when the node stops.
     pub fn into_stream(mut self) -> impl Stream<Item = io::Result<Connection>> + Send {
         if self.security.tls.is_none() && self.security.secret.is_none() {
             let next = async |mut acceptor: Self| {
-                let connection = acceptor.accept().await.into_plain();
+                let connection = acceptor.next().await?.into_plain();
                 Some((Ok(connection), acceptor))
             };
             return stream::unfold(self, next).left_stream();
         }
         // Each handshake runs in its own task, so that a slow peer does not block others.
         let (ready, connections) = mpsc::channel(ESTABLISHED_MAX);
+        let stopping = self.node_state().stopping();
         tokio::spawn(async move {
             loop {
                 let pending = tokio::select! {
-                    pending = self.accept() => pending,
-                    () = ready.closed() => return,
+                    pending = self.next() => pending,
+                    () = ready.closed() => None,
                 };
+                let Some(pending) = pending else { return };
                 let ready = ready.clone();
                 tokio::spawn(async move {
                     if let Some(connection) = pending.handshake().await {
@@ -343,7 +362,7 @@ impl Acceptor {
             let next = connections.recv().await?;
             Some((next, connections))
         };
-        stream::unfold(connections, next).right_stream()
+        stream::unfold(connections, next).take_until(stopping).right_stream()
     }
 }
 

@@ -29,6 +29,7 @@ use tokio::task::JoinSet;
 
 pub use self::body::{BodyError, BodyLimits, counted, evictable, read_body};
 use crate::accept::Acceptor;
+use crate::closing::StateWatch;
 use crate::connection::Connection;
 use crate::peer_info::PeerInfo;
 
@@ -73,22 +74,24 @@ pub struct Limits {
     pub memory: Option<Arc<Memory>>,
 }
 
-/// Serves until `stop` is true or its sender is dropped, then closes the port and waits for all
-/// connections to end.
+/// Serves until the node stops, `stop` is true or its sender is dropped. Then closes the port and
+/// waits for all connections to end.
 pub async fn serve(
     acceptor: Acceptor,
     handler: Arc<dyn Handler>,
     limits: Limits,
     mut stop: watch::Receiver<bool>,
 ) {
+    let node = acceptor.node_state();
     let mut accepted = Box::pin(acceptor.into_stream());
     let (mut connections, stopped) = (JoinSet::new(), stop.clone());
     loop {
         tokio::select! {
-            Some(Ok(connection)) = accepted.next() => {
+            connection = accepted.next() => {
+                let Some(Ok(connection)) = connection else { break };
                 let (handler, limits) = (Arc::clone(&handler), limits.clone());
                 let keeps_alive = limits.keep_alive_max.is_none_or(|max| connections.len() < max);
-                let stop = stopped.clone();
+                let stop = must_close(node.clone(), stopped.clone());
                 connections.spawn(serve_connection(connection, handler, limits, keeps_alive, stop));
             }
             Some(_) = connections.join_next() => {}
@@ -99,12 +102,20 @@ pub async fn serve(
     while connections.join_next().await.is_some() {}
 }
 
+/// Resolves when a connection must close after its current request.
+async fn must_close(node: StateWatch, mut stop: watch::Receiver<bool>) {
+    tokio::select! {
+        () = node.began_draining() => {}
+        () = stop.wait_for(|stop| *stop).map(drop) => {}
+    }
+}
+
 async fn serve_connection(
     connection: Connection,
     handler: Arc<dyn Handler>,
     limits: Limits,
     keeps_alive: bool,
-    mut stop: watch::Receiver<bool>,
+    stop: impl Future<Output = ()>,
 ) {
     let _share =
         limits.memory.as_ref().map(|memory| memory.force_reserve_lasting(CONNECTION_BYTES));
@@ -133,7 +144,7 @@ async fn serve_connection(
         result = served.as_mut() => result,
         () = idle(active, limits.idle_timeout) => Ok(()),
         () = peer.close.notified() => Ok(()),
-        () = stop.wait_for(|stop| *stop).map(drop) => {
+        () = stop => {
             served.as_mut().graceful_shutdown();
             tokio::time::timeout(limits.shutdown_timeout, served).await.unwrap_or(Ok(()))
         }

@@ -36,6 +36,8 @@ pub struct CatalogCopy {
     /// The time until which this catalog copy is known to be current (its lease), in milliseconds
     /// since `created`; 0 before the first lease.
     lease_end_ms: AtomicU64,
+    /// Whether the lease has ended for good, even if a renewal is still in flight.
+    is_released: AtomicBool,
     /// Notified when this copy of the catalog may have become stale. Open client streams wait on it
     /// instead of each running a timer.
     expiry: Notify,
@@ -104,6 +106,7 @@ impl CatalogCopy {
             streams_version,
             created,
             lease_end_ms,
+            is_released: AtomicBool::new(false),
             expiry,
             may_be_restoring: AtomicBool::new(false),
             has_reused_ids: AtomicBool::new(false),
@@ -210,12 +213,17 @@ impl CatalogCopy {
         self.lease_end_ms.fetch_max(self.elapsed_ms(until), Ordering::AcqRel);
     }
 
+    pub(crate) fn release_lease(&self) {
+        self.is_released.store(true, Ordering::SeqCst);
+    }
+
     /// Whether this copy of the catalog has every acknowledged change. Call it before
     /// [`read`](Self::read), never inside the closure.
     #[must_use]
     pub fn is_current(&self) -> bool {
         match self.lease_end_ms.load(Ordering::Acquire) {
             0 => false,
+            _ if self.is_released.load(Ordering::SeqCst) => false,
             end if self.elapsed_ms(Instant::now()) < end => true,
             _ if mutant::is(Mutant::CatalogLeaseNeverEnds) => true,
             // In a single-node cluster, this node applies every change itself, so its catalog is

@@ -25,6 +25,8 @@ pub(crate) const LEASE: Duration = Duration::from_secs(2);
 const LEASE_USED: Duration = Duration::from_millis(1_800);
 /// Time between renewals of a node's lease on its catalog copy, while the catalog does not change.
 const RENEW_INTERVAL: Duration = Duration::from_millis(400);
+/// The time for which a stopping node tries to release its lease.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The leases that this node, as the catalog's leader, has granted. A lease lets a node trust its
 /// own copy of the catalog.
@@ -43,6 +45,9 @@ struct Holder {
     /// least this index before using a new lease, even after a restart.
     applied: u64,
     expires: Instant,
+    /// The process that has renewed the lease last, and whether it has released it.
+    process: u64,
+    is_released: bool,
 }
 
 impl Grants {
@@ -51,7 +56,7 @@ impl Grants {
     fn stale_until(&self, nodes: &[NodeId], index: u64) -> Option<Instant> {
         let inherited = self.inherited.map(|(_, expires)| expires);
         let until = |node: &NodeId| match self.holders.get(node) {
-            Some(holder) if holder.applied >= index => None,
+            Some(holder) if holder.applied >= index || holder.is_released => None,
             holder => holder.map(|holder| holder.expires).max(inherited),
         };
         nodes.iter().chain(self.holders.keys()).filter_map(until).max()
@@ -68,9 +73,25 @@ impl LeaseTable {
     pub(crate) fn grant(&self, lease: CatalogLease) {
         let expires = Instant::now() + LEASE;
         self.0.send_modify(|grants| {
-            let holder = grants.holders.entry(NodeId(lease.node));
-            let holder = holder.or_insert(Holder { applied: 0, expires });
-            *holder = Holder { applied: holder.applied.max(lease.applied_index), expires };
+            let known = grants.holders.get(&NodeId(lease.node));
+            let holder = Holder {
+                applied: known.map_or(0, |it| it.applied).max(lease.applied_index),
+                expires,
+                process: lease.process,
+                // A renewal can arrive after the release.
+                is_released: known.is_some_and(|it| it.is_released && it.process == lease.process),
+            };
+            grants.holders.insert(NodeId(lease.node), holder);
+        });
+    }
+
+    /// Records that a process no longer uses its lease, unless its node has restarted since. Call
+    /// it after [`observe_term`](Self::observe_term).
+    pub(crate) fn release(&self, CatalogLease { node, process, .. }: CatalogLease) {
+        self.0.send_modify(|grants| {
+            let new = Holder { applied: 0, expires: Instant::now(), process, is_released: true };
+            let holder = grants.holders.entry(NodeId(node)).or_insert(new);
+            holder.is_released |= holder.process == process;
         });
     }
 
@@ -81,6 +102,8 @@ impl LeaseTable {
             let is_new = grants.inherited.is_none_or(|(known, _)| known < term);
             if is_new {
                 grants.inherited = Some((term, Instant::now() + LEASE));
+                // The node may have restarted, and got a lease from another leader.
+                grants.holders.retain(|_, holder| !holder.is_released);
             }
             is_new
         });
@@ -125,12 +148,30 @@ impl Node {
         }
     }
 
+    /// Gives up the lease, so that the declarations of the clients that move to other nodes do not
+    /// wait for its end.
+    pub(crate) async fn release_catalog_lease(&self) {
+        if self.router.leader(ShardId::CATALOG) == Some(self.id) || !self.catalog.is_current() {
+            return;
+        }
+        self.catalog.release_lease();
+        let (request, deadline) = (self.lease_request(0, true), Instant::now() + RELEASE_TIMEOUT);
+        while self.commit_index(ShardId::CATALOG, request, deadline).await.is_none()
+            && self.backoff().wait_before(deadline).await
+        {}
+    }
+
+    fn lease_request(&self, applied_index: u64, released: bool) -> BarrierRequest {
+        let (node, process) = (self.id.0, self.router.process());
+        let lease = Some(CatalogLease { node, applied_index, process, released });
+        BarrierRequest { lease, ..BarrierRequest::default() }
+    }
+
     /// Renews the lease, and waits until the next renewal is due.
     async fn renew_once(&self) -> Option<()> {
         let replica = self.raft.shard(ShardId::CATALOG).filter(|it| !it.has_failed())?;
         let (applied_index, sent) = (replica.applied().0, Instant::now());
-        let lease = Some(CatalogLease { node: self.id.0, applied_index, ..Default::default() });
-        let request = BarrierRequest { lease, ..BarrierRequest::default() };
+        let request = self.lease_request(applied_index, false);
         let index = self.commit_index(ShardId::CATALOG, request, sent + LEASE).await?;
         // Catch up before renewing the lease again. Otherwise a stuck replica would keep its lease
         // and delay every catalog change.
@@ -195,6 +236,23 @@ mod tests {
             }
         };
         assert_eq!(tokio::join!(waited(&table, 6), reports).0, Duration::from_millis(20));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_release_ends_only_the_lease_of_its_own_process_and_term() {
+        let table = established().await;
+        let of = |process| CatalogLease { node: 2, process, ..Default::default() };
+        report(&table, 1, 9);
+        table.grant(of(7));
+        table.release(of(7));
+        table.grant(of(7));
+        assert_eq!(waited(&table, 6).await, Duration::ZERO, "a late renewal has no effect");
+        table.grant(of(8));
+        table.release(of(7));
+        assert_eq!(waited(&table, 6).await, LEASE, "the node has restarted");
+        table.release(of(8));
+        table.observe_term(2);
+        assert_eq!(waited(&table, 6).await, LEASE, "another leader may have granted a lease");
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@
 //! state in its own crate: it observes changes through [`QueueEvents`], and serves reads through
 //! [`ReadHandler`].
 //!
-//! * `node`: startup and shutdown; `commands`: proposing commands
+//! * `node`: startup and shutdown; `serving`: sending clients elsewhere; `commands`: proposing commands
 //! * [`wire`]: read requests between nodes; `read`: sending them; [`leader_read`]: serving them
 //! * `route`: ordered delivery to a shard's leader, across leader changes
 //! * `serve`: handlers for the proposals and reads of other nodes
@@ -60,6 +60,7 @@ mod refusal_log;
 mod retry;
 mod route;
 mod serve;
+mod serving;
 mod tasks;
 pub mod trace;
 pub mod validation;
@@ -89,5 +90,6 @@ pub use self::retry::{RetryOutcome, RetryPolicy};
 pub use self::route::{
     Admission, ProposalFuture, ProposeOptions, QuorumShortfall, Retries, Router, Routing,
 };
+pub use self::serving::ServingState;
 pub use self::tasks::{Tasks, spawn_for_request, task_output};
 pub use self::write_window::{WriteSlot, WriteWindow};

@@ -31,6 +31,7 @@ use crate::read::ReadHandler;
 use crate::read_limits::ReadLimits;
 use crate::refusal_log::RefusalLog;
 use crate::route::{self, Router};
+use crate::serving::ServingState;
 use crate::tasks::{Supervisor, Tasks};
 use crate::validator::Validator;
 
@@ -118,8 +119,8 @@ pub struct Node {
     reads_waiting: Gauge,
     raft_metrics: kontiki_raft::Metrics,
     supervisor: Supervisor,
-    stopping: watch::Sender<bool>,
-    isolated: watch::Sender<bool>,
+    pub(crate) serving: watch::Sender<ServingState>,
+    pub(crate) isolated: Gauge,
     /// The number of existing [`ShutdownGuard`]s, each of which delays shutdown.
     guards: watch::Sender<usize>,
 }
@@ -205,8 +206,8 @@ impl Node {
             reads_waiting,
             raft_metrics,
             supervisor,
-            stopping: watch::channel(false).0,
-            isolated: watch::channel(false).0,
+            serving: watch::Sender::new(ServingState::CatchingUp),
+            isolated: Gauge::default(),
             guards: watch::channel(0).0,
             options,
         };
@@ -246,6 +247,7 @@ impl Node {
         tasks.spawn_with("quorum checks", self, |it| Box::pin(it.router.watch_quorums()));
         tasks.spawn_with("catalog lease renewal", self, |it| Box::pin(it.renew_catalog_lease()));
         tasks.spawn_with("catalog lease expiry", self, |it| Box::pin(it.catalog.watch_lease()));
+        tasks.spawn_with("client admission", self, |it| Box::pin(it.admit_clients()));
         tasks.spawn_with("record erasure", self, |it| Box::pin(crate::erasure::run(it)));
         tasks.spawn_with("batch cache expiry", self, |it| Box::pin(it.reads.batches.expire()));
         tasks.spawn_with("on-demand task", self, |it| Box::pin(it.supervisor.run()));
@@ -264,9 +266,16 @@ impl Node {
     /// Shuts down gracefully; call it after transferring leaderships. Streams release their
     /// messages, new requests are rejected, and in-flight requests finish.
     pub async fn shutdown(&self) {
-        self.stopping.send_replace(true);
+        self.set_draining(ServingState::Stopping, true);
         self.hub.all_changed();
-        self.drained().await;
+        tokio::select! {
+            biased;
+            () = self.drained() => {}
+            // The background tasks have ended, but the deletion of an exclusive queue would wait
+            // for this node's own lease.
+            () = Box::pin(self.renew_catalog_lease()) => {}
+        }
+        Box::pin(self.release_catalog_lease()).await;
         self.router.stop();
         self.raft.shutdown().await;
     }
@@ -294,29 +303,14 @@ impl Node {
         ShutdownGuard(Arc::clone(self))
     }
 
-    /// Whether shutdown has started.
-    #[must_use]
-    pub fn is_stopping(&self) -> bool {
-        *self.stopping.borrow()
-    }
-
-    /// Resolves when shutdown starts.
-    pub async fn stopped(&self) {
-        // `wait_for` cannot fail, because the node owns the watch channel's sender.
-        let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
-    }
-
-    /// Records whether this node is isolated: it can neither serve nor forward any request, while
-    /// the other nodes probably have a quorum. Returns whether that is a change.
-    pub fn set_isolated(&self, is_isolated: bool) -> bool {
-        self.isolated.send_if_modified(|was| std::mem::replace(was, is_isolated) != is_isolated)
-    }
-
     /// Reserves memory for a client's write, to be held until the response is sent.
     ///
     /// # Errors
-    /// Throttled: `broker.produce.in_flight_bytes_max` is reached.
+    /// Throttled: `broker.produce.in_flight_bytes_max` is reached. Unavailable: the node is isolated.
     pub fn reserve_write(&self, bytes: usize) -> Result<Share, Error> {
+        if self.is_isolated() {
+            self.check_serving()?;
+        }
         self.writes.try_reserve(bytes).ok_or_else(|| self.writes_throttled())
     }
 
@@ -379,6 +373,8 @@ impl Node {
         broker.register("fetch_waiting", help, self.reads_waiting.clone());
         let help = "Writes refused because a value did not match the destination's schema_subject";
         broker.register("schema_refusals", help, self.schema_refusals.clone());
+        let help = "1 while this node is cut off from its peers and sends its clients elsewhere";
+        broker.register("isolated", help, self.isolated.clone());
         self.discards.register(broker);
         self.router.register(broker);
     }

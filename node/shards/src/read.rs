@@ -117,7 +117,11 @@ impl Node {
             Retries::Safe => self.router.no_leader(shard),
             Retries::Unsafe => self.router.outcome_unknown(shard),
         };
-        let (output, here) = tokio::time::timeout_at(deadline, read).await.map_err(timed_out)??;
+        let (output, here) = tokio::select! {
+            biased;
+            read = tokio::time::timeout_at(deadline, read) => read.map_err(timed_out)??,
+            error = self.polls_interrupted(), if !wait.is_zero() => return Err(error),
+        };
         let ReadOutput { response, payloads } = output;
         let payloads = if here { Ok(payloads) } else { self.charge_payloads(&response, payloads) };
         Ok((response, payloads))

@@ -178,6 +178,11 @@ impl Router {
         &self.0.catalog
     }
 
+    /// Returns the random number that identifies this process.
+    pub(crate) fn process(&self) -> u64 {
+        self.0.sender
+    }
+
     /// Rejects all further proposals.
     pub fn stop(&self) {
         self.0.stopping.store(true, Ordering::Release);
@@ -195,7 +200,7 @@ impl Router {
         if self.0.stopping.load(Ordering::Acquire) {
             return ProposalFuture(Err(Error::stopping()));
         }
-        if let Some(error) = self.halted_error(shard) {
+        if let Some(error) = self.refusal(shard) {
             return ProposalFuture(Err(error));
         }
         let request = Request { command, payloads, options, maybe_applied: false };

@@ -105,7 +105,7 @@ impl Node {
         let shard = ShardId(shard);
         let not_leader = || Error::not_leader(&format!("shard {shard}"), None);
         let replica = self.raft.shard(shard).ok_or_else(not_leader)?;
-        if let Some(lease) = lease {
+        if let Some(lease) = lease.filter(|it| !it.released) {
             self.leases.grant(lease);
         }
         let within = Duration::from_millis(timeout_ms.into());
@@ -120,7 +120,10 @@ impl Node {
         let role = replica.role();
         if shard == ShardId::CATALOG && role.ready {
             self.leases.observe_term(role.term);
-        } else if wait_for_leases {
+            if let Some(lease) = lease.filter(|it| it.released) {
+                self.leases.release(lease);
+            }
+        } else if wait_for_leases || lease.is_some_and(|it| it.released) {
             return Err(not_leader());
         }
         if wait_for_leases {

@@ -38,6 +38,12 @@ impl Session {
         self.services.node.raft.reachable(NodeId(node))
     }
 
+    /// Whether this node reaches too few of the catalog's voters to make a change.
+    #[must_use]
+    pub fn is_cut_off_from_catalog(&self) -> bool {
+        self.services.node.router.is_cut_off_from(kontiki_storage::id::ShardId::CATALOG)
+    }
+
     /// Returns this node's rack, if it has one. Like metadata, this needs no permission.
     #[must_use]
     pub fn rack(&self) -> Option<String> {

@@ -31,7 +31,8 @@ impl Session {
     /// The name is invalid, or the client lacks permission to describe the group.
     pub fn group_coordinator(&self, group: &str) -> Result<Option<NodeId>, Error> {
         let call = self.caller.start(Verb::DescribeGroup, group)?;
-        let result = self.services.groups.coordinator(group);
+        let shard = self.services.groups.shard_of(group);
+        let result = shard.map(|shard| self.services.node.router.advertised_leader(shard).0);
         call.finish(result)
     }
 

@@ -31,7 +31,11 @@ impl Session {
     /// Waits a few seconds if this node's catalog lease has just expired, for protocols whose
     /// clients do not retry. Returns whether the node's copy of the catalog is current.
     pub async fn await_catalog_lease(&self) -> bool {
-        self.services.node.catalog.await_renewal().await
+        tokio::select! {
+            biased;
+            is_current = self.services.node.catalog.await_renewal() => is_current,
+            _ = self.services.node.draining() => false,
+        }
     }
 
     /// Waits until a declaration may start; see [`Node::declaration_turn`]. Only the AMQP gateway
@@ -62,6 +66,22 @@ impl Session {
     pub async fn owner_state(&self, node: u32, id: &str) -> OwnerState {
         let query = format!("{}{id}", owners::QUERY).into();
         OwnerState::parse(self.services.query(NodeId(node), query).await.as_deref())
+    }
+
+    /// Checks that the node does not send its clients elsewhere.
+    ///
+    /// # Errors
+    /// The node is stopping, isolated or removed.
+    pub fn check_serving(&self) -> Result<(), Error> {
+        self.services.node.check_serving()
+    }
+
+    /// Waits a few seconds if the client's permissions are unknown, because the catalog lease has
+    /// just expired. For protocols whose clients retry too briefly to outlast an election.
+    pub async fn await_rights(&self) {
+        if self.caller.client.require_current_rights().is_err() {
+            Box::pin(self.await_catalog_lease()).await;
+        }
     }
 
     /// Whether a virtual host exists.

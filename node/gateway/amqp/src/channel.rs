@@ -67,8 +67,8 @@ pub(crate) struct Channel {
     /// The last declared queue, used when a method has an empty queue name.
     last_queue: Option<String>,
     next_tick: Instant,
-    /// Whether the channel is closing because of a revoked permission. If so, requeuing its
-    /// messages does not count as a failed delivery.
+    /// Whether the channel is closing because of a revoked permission or an unavailable cluster. If
+    /// so, requeuing its messages does not count as a failed delivery.
     is_evicted: bool,
     _memory: Share,
 }
@@ -102,10 +102,15 @@ impl Channel {
     /// Runs until the channel or its connection is closed.
     pub(crate) async fn run(mut self: Box<Self>) {
         let served = self.serve().await;
+        let is_forced = |fault: &Fault| fault.error.code == AmqpError::CONNECTION_FORCED;
+        self.is_evicted |= served.as_ref().is_err_and(is_forced);
         let finished = Box::pin(self.drain()).await;
         self.conn.registration.info().channels.remove(&self.number);
         match (served, finished) {
             (Err(fault), _) | (_, Err(fault)) if fault.error.is_connection_error() => {
+                if is_forced(&fault) {
+                    self.conn.ended_by.get_or_init(|| EndedBy::Node);
+                }
                 self.conn.registration.close(fault);
             }
             (Err(fault), _) => self.fail(fault).await,

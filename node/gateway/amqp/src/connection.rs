@@ -18,6 +18,7 @@ use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::connection::AMQPMethod as Method;
 use futures_util::future::{BoxFuture, FusedFuture as _, FutureExt as _};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_broker::{Code, ServingState};
 use kontiki_gateway::peer_info::PeerInfo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
@@ -96,7 +97,13 @@ fn start(
 
 async fn serve(gateway: Arc<Gateway>, peer: PeerInfo, mut input: Input, mut writer: Writer) {
     let handshake = Box::pin(handshake::run(&gateway, &peer, &mut input, &mut writer));
-    let end = match handshake.await {
+    let handshake = tokio::select! {
+        biased;
+        // Clients try their next address only if the handshake fails.
+        error = gateway.broker.draining() => Err(Termination::Lost(error.detail)),
+        handshake = handshake => handshake,
+    };
+    let end = match handshake {
         Ok(opened) => run(&gateway, opened, &mut input, &mut writer).await,
         Err(end) => end,
     };
@@ -147,15 +154,22 @@ async fn run(
     drop(interruption);
     conn.ended_by.get_or_init(|| by);
     conn.host().begin_closing();
-    let finish = async {
-        let finished = timeout(DRAIN_TIMEOUT, channels.close()).await.is_ok();
-        conn.host().close().await;
+    let (mut state, closing) = (gateway.broker.watch_serving(), Arc::clone(&conn));
+    let drained = drain(channels, state.clone());
+    let mut finish = Box::pin(async move {
+        let finished = drained.await;
+        closing.host().close().await;
         drop(shutdown_guard);
         finished
-    };
+    });
     let finished = tokio::select! {
         biased;
-        finished = Box::pin(finish) => finished,
+        finished = &mut finish => finished,
+        // The client must not wait for the end of the isolation.
+        () = state.wait_for(|it| *it == ServingState::Isolated).map(drop) => {
+            tokio::spawn(finish);
+            false
+        }
         never = (&mut writing).then(|_| std::future::pending()) => never,
     };
     conn.output.close();
@@ -176,13 +190,29 @@ async fn run(
     }
 }
 
+/// Closes the channels, and returns whether they finished in time. An isolated node keeps the
+/// publishes that it has read, because a client without confirms does not repeat them.
+async fn drain(channels: Channels, mut state: watch::Receiver<ServingState>) -> bool {
+    let expired = async {
+        state.wait_for(|it| *it != ServingState::Isolated).map(drop).await;
+        sleep(DRAIN_TIMEOUT).await;
+    };
+    tokio::select! {
+        biased;
+        () = channels.close() => true,
+        () = expired => false,
+    }
+}
+
 /// Waits until the connection must be closed for an outside reason, such as a shutdown or a revoked
 /// login.
 async fn interrupted(auth: &ConnectionAuth<'_>) -> (Termination, EndedBy) {
     tokio::select! {
         biased;
-        () = auth.gateway.broker.stopped() => {
-            (forced("broker forced connection closure with reason 'shutdown'"), EndedBy::Node)
+        error = auth.gateway.broker.draining() => {
+            let shutdown = "broker forced connection closure with reason 'shutdown'";
+            let reason = if error.code == Code::STOPPING { shutdown } else { &error.detail };
+            (forced(reason), EndedBy::Node)
         }
         fault = auth.conn.registration.closed() => (fault.into(), EndedBy::Client),
         reason = auth.revoked() => (forced(&reason), EndedBy::Node),

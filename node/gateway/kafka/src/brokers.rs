@@ -102,6 +102,11 @@ impl Brokers {
     }
 }
 
+/// Returns this node, because any node can handle a controller's requests; -1 if it has no quorum.
+pub(crate) fn controller(session: &Session) -> BrokerId {
+    if session.is_cut_off_from_catalog() { BrokerId(-1) } else { broker_id(session.node().0) }
+}
+
 /// Returns the nodes that host a partition, with its preferred leader first.
 pub(crate) fn ordered_replicas(
     orders: &ReplicaOrders,

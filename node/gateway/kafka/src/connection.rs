@@ -31,6 +31,8 @@ use crate::login::Caller;
 
 /// Grace period for in-flight requests after the client has closed its side.
 const LINGER: Duration = Duration::from_secs(5);
+/// Grace period for in-flight requests after the node has begun to send its clients elsewhere.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The byte stream of a client: an accepted connection, or a simulated one.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -81,7 +83,12 @@ pub fn serve_connection(
 }
 
 async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {
-    let caller = match Caller::new(&gateway, line.clone()).await {
+    let caller = tokio::select! {
+        biased;
+        error = gateway.broker.draining() => Err(error),
+        caller = Caller::new(&gateway, line.clone()) => caller,
+    };
+    let caller = match caller {
         Ok(caller) => caller,
         Err(error) => {
             tracing::debug!(from = ?line.remote_address(), %error, "Kafka connection rejected");
@@ -103,10 +110,7 @@ async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {
         let next = requests.next().await?;
         Some((next, requests))
     });
-    let stopped = async {
-        gateway.broker.stopped().await;
-        CloseReason("node is shutting down".to_owned())
-    };
+    let stopped = async { CloseReason(gateway.broker.draining().await.detail) };
     let served = pipeline::serve(
         requests,
         AwaitResponse,
@@ -125,6 +129,11 @@ async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {
             client_closed.notified().await;
             tokio::time::sleep(LINGER).await;
         } => Ok(()),
+        why = async {
+            let error = gateway.broker.draining().await;
+            tokio::time::sleep(DRAIN_TIMEOUT).await;
+            CloseReason(error.detail)
+        } => Err(why),
     };
     if let Err(why) = ended {
         tracing::info!(from = ?line.remote_address(), %why, "Kafka connection closed");

@@ -52,7 +52,9 @@ impl Authenticator {
             verifier.authenticate(authorization.credentials(peer), remote).await?
         };
         peer.charge_to(&entry.client)?;
-        Ok(session(entry.client))
+        let session = session(entry.client);
+        session.await_rights().await;
+        Ok(session)
     }
 }
 

@@ -60,6 +60,7 @@ impl Gateway {
     ) -> Result<String, ApiError> {
         let (head, body) = request.into_parts();
         let session = self.authenticate(&head.headers, peer).await?;
+        session.await_rights().await;
         let (body, _share) = self.read(body).await?;
         let mut segments = resource::segments(head.uri.path())?;
         let context = context::resolve(&mut segments)?;

@@ -102,6 +102,7 @@ async fn execute(
     out.begin(action);
     let session = gateway.broker.session(gateway.listener.clone(), client);
     let session = &session.with_address(peer.info.remote_address());
+    session.await_rights().await;
     let call =
         &RequestContext { gateway, session, head, is_encrypted: peer.is_encrypted, action, input };
     match action {

@@ -90,34 +90,76 @@ async fn rate_limited_connections_transfer_small_chunks() {
     assert!(read == data, "the data is unchanged");
 }
 
-#[tokio::test]
-async fn a_closed_listener_ends_its_connections_and_listens_again_later() {
-    let (closed, is_closed) = watch::channel(false);
-    let mut acceptor = acceptor(10, 60_000).await.0.closed_while(is_closed);
+/// Runs a listener whose connections send one byte and then wait. Returns its address and task.
+async fn serving(
+    state: &watch::Sender<ServingState>,
+    audience: Audience,
+) -> (SocketAddr, tokio::task::JoinHandle<()>) {
+    let acceptor = acceptor(10, 60_000).await.0.following(state.subscribe(), audience);
     let address = acceptor.address().unwrap();
-    let _client = TcpStream::connect(address).await.unwrap();
-    let mut accepted = acceptor.accept().await.into_plain();
-
-    closed.send_replace(true);
-    let mut byte = [0];
-    let read = tokio::select! {
-        _ = acceptor.accept() => panic!("the port is closed"),
-        read = accepted.read(&mut byte) => read,
+    let greet = async |mut connection: Connection| {
+        connection.write_all(b"k").await.unwrap();
+        let _ = connection.read(&mut [0]).await;
     };
-    assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
-    assert!(TcpStream::connect(address).await.is_err());
+    (address, tokio::spawn(acceptor.serve(std::future::pending(), greet)))
+}
 
-    closed.send_replace(false);
-    let connect = async {
-        loop {
-            match TcpStream::connect(address).await {
-                Ok(client) => return client,
-                Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-            }
+/// Connects, and waits until the connection is served.
+async fn served(address: SocketAddr) -> io::Result<TcpStream> {
+    let mut client = TcpStream::connect(address).await?;
+    client.read_u8().await.map(|_| client)
+}
+
+#[tokio::test]
+async fn an_isolated_node_ends_all_connections_and_listens_only_for_operators() {
+    let state = watch::Sender::new(ServingState::Serving);
+    let (applications, _) = serving(&state, Audience::Applications).await;
+    let (operators, _) = serving(&state, Audience::Operators).await;
+    let clients = [served(applications).await.unwrap(), served(operators).await.unwrap()];
+
+    state.send_replace(ServingState::Isolated);
+    for mut client in clients {
+        assert!(client.read_u8().await.is_err());
+    }
+    assert!(TcpStream::connect(applications).await.is_err());
+    let mut operator = served(operators).await.unwrap();
+
+    state.send_replace(ServingState::Removed);
+    assert!(operator.read_u8().await.is_err());
+    assert!(TcpStream::connect(operators).await.is_err());
+
+    state.send_replace(ServingState::Serving);
+    for address in [applications, operators] {
+        while served(address).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
-    };
-    let (pending, client) = tokio::join!(acceptor.accept(), connect);
-    assert_eq!(pending.from, client.local_addr().unwrap());
+    }
+}
+
+#[tokio::test]
+async fn a_stopping_node_closes_its_port_while_connections_finish() {
+    let state = watch::Sender::new(ServingState::Serving);
+    let (address, task) = serving(&state, Audience::Operators).await;
+    let client = served(address).await.unwrap();
+    state.send_replace(ServingState::Stopping);
+    while TcpStream::connect(address).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    assert!(!task.is_finished());
+    drop(client);
+    task.await.unwrap();
+}
+
+#[tokio::test]
+async fn an_application_is_not_served_before_the_node_has_caught_up() {
+    let state = watch::Sender::new(ServingState::CatchingUp);
+    let (applications, _) = serving(&state, Audience::Applications).await;
+    let (operators, _) = serving(&state, Audience::Operators).await;
+    served(operators).await.unwrap();
+    assert!(served(applications).await.is_err(), "the wait is limited");
+    let mut client = TcpStream::connect(applications).await.unwrap();
+    state.send_replace(ServingState::Serving);
+    assert_eq!(client.read_u8().await.unwrap(), b'k');
 }
 
 #[tokio::test]

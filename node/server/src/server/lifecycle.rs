@@ -7,6 +7,7 @@ use anyhow::anyhow;
 use kontiki_amqp::Registry;
 use kontiki_broker::Broker;
 use kontiki_console::HttpEndpoint;
+use kontiki_gateway::accept::Audience;
 use kontiki_gateway::tls::CertificateFile;
 use kontiki_management::Port;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -24,6 +25,8 @@ use crate::telemetry::{Metrics, Telemetry};
 /// Time for connections to close after the broker has stopped. Fetch streams and peer connections
 /// never close on their own, so they are then aborted.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest time for which a listener's calls in flight delay the shutdown.
+const CALLS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The interval between checks whether the node has been removed from its cluster.
 const REMOVAL_CHECK: Duration = Duration::from_millis(250);
@@ -118,8 +121,8 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
     let peers = listeners::peer_server(&config.server.peer.fit_round_trip(&config.raft));
     let peers = kontiki_grpc::serve(peers, listeners.peer, peer_routes, stopped.clone());
     tasks.spawn(async move { ("the peer listener", peers.await) });
-    let closer = spawn_clients(&mut tasks, &config, &broker, listeners.clients, amqp, &stopped);
-    background.spawn(closer);
+    spawn_clients(&mut tasks, &config, &broker, listeners.clients, amqp, &stopped);
+    background.spawn(drain_while_removed(broker.clone()));
     let keys = preflight::key_fetcher(&config)?;
     background.spawn(keys.run(broker.authenticator().clone(), config.node.data_dir.clone()));
     background.spawn(broker.watch_limits(usage));
@@ -140,7 +143,7 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
     failed.map_or(ended, Err)
 }
 
-/// Serves all listeners for clients. Returns the task that closes them if the node is removed.
+/// Serves all listeners for clients.
 fn spawn_clients(
     tasks: &mut JoinSet<(&'static str, Result<(), String>)>,
     config: &Arc<Config>,
@@ -148,39 +151,60 @@ fn spawn_clients(
     listeners: Vec<ClientListener>,
     registry: Registry,
     stop: &watch::Receiver<bool>,
-) -> impl Future<Output = ()> + use<> {
+) {
     let ports: Arc<[Port]> = listeners.iter().map(port).collect();
-    let (closed, is_closed) = watch::channel(false);
     for mut listener in listeners {
-        listener.acceptor = listener.acceptor.closed_while(is_closed.clone());
+        let audience = audience(listener.protocol);
+        listener.acceptor = listener.acceptor.following(broker.watch_serving(), audience);
         let (config, registry, ports) = (Arc::clone(config), registry.clone(), Arc::clone(&ports));
         let clients =
             serve_clients(config, broker.clone(), registry, ports, listener, stop.clone());
-        tasks.spawn(async move { ("a client listener", clients.await) });
+        let delay = delay_shutdown(broker.clone());
+        tasks.spawn(async move {
+            tokio::select! {
+                ended = clients => ("a client listener", ended),
+                never = delay => match never {},
+            }
+        });
     }
-    close_while_removed(broker.clone(), closed)
 }
 
-/// Closes the client ports of a removed node, so that its clients move to other nodes.
-async fn close_while_removed(broker: Broker, closed: watch::Sender<bool>) {
+fn audience(protocol: ListenProtocol) -> Audience {
+    match protocol {
+        ListenProtocol::Grpc | ListenProtocol::Management => Audience::Operators,
+        ListenProtocol::Kafka
+        | ListenProtocol::Amqp
+        | ListenProtocol::Sqs
+        | ListenProtocol::Kurrentdb
+        | ListenProtocol::Registry => Audience::Applications,
+    }
+}
+
+/// Keeps a stopping node's replicas and router running for a while, or until this is dropped.
+async fn delay_shutdown(broker: Broker) -> std::convert::Infallible {
+    let guard = broker.shutdown_guard();
+    broker.stopped().await;
+    tokio::time::sleep(CALLS_TIMEOUT).await;
+    drop(guard);
+    std::future::pending().await
+}
+
+/// Sends the clients of a removed node to other nodes.
+async fn drain_while_removed(broker: Broker) {
     loop {
         tokio::time::sleep(REMOVAL_CHECK).await;
-        if broker.is_removed() == *closed.borrow() {
-            continue;
-        }
         if broker.is_removed() {
             tokio::time::sleep(REMOVAL_GRACE).await;
         }
         let is_removed = broker.is_removed();
-        tracing::info!(
-            open = !is_removed,
-            "client ports opened or closed after a membership change"
-        );
-        closed.send_replace(is_removed);
+        if broker.set_removed(is_removed) {
+            let open = !is_removed;
+            tracing::info!(open, "client ports opened or closed after a membership change");
+        }
     }
 }
 
-/// Serves one client listener until `stop` is true. AMQP listeners record their connections in
+/// Serves one client listener until the node stops. AMQP listeners record their connections in
 /// `registry`, where the management API reads them.
 async fn serve_clients(
     config: Arc<Config>,

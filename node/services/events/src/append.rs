@@ -188,8 +188,9 @@ impl Events {
             let is_repeated = |index: &usize| should_retry(&all.list[*index], &results[*index]);
             let repeated: Vec<usize> = (0..results.len()).filter(is_repeated).collect();
             // Only its coordinator can commit a unit, which must be planned again after a move.
-            let is_final =
-                repeated.is_empty() || self.node.is_stopping() || (has_moved && unit.is_some());
+            let is_final = repeated.is_empty()
+                || self.node.check_serving().is_err()
+                || (has_moved && unit.is_some());
             if is_final
                 || !may_retry
                 || !(is_due || self.node.backoff().wait_before(deadline).await)

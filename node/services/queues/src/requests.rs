@@ -72,9 +72,7 @@ impl Queues {
         let Request { queue, mut message, timeout, mut reservation } = request;
         let timeout = timeout.min(Duration::from_millis(bounds::TIMEOUT_MS_MAX.into()));
         let deadline = Instant::now() + timeout;
-        if self.node.is_stopping() {
-            return Err(Error::stopping());
-        }
+        self.node.check_serving()?;
         let token = self.node.random();
         let correlation_id = format!("{:032x}", u128::from_be_bytes(self.node.random()));
         let retry_after_ms = self.node.options.requests.retry_after_ms;
@@ -120,7 +118,7 @@ impl Queues {
                     guard.disarm();
                     return Err(unknown.unwrap_or_else(|| no_reply(&queue, timeout, sent)));
                 }
-                () = self.node.stopped() => return Err(abandoned(&queue)),
+                _ = self.node.polls_interrupted() => return Err(abandoned(&queue)),
             }
         }
     }
@@ -226,8 +224,8 @@ fn no_reply(queue: &str, timeout: Duration, sent: bool) -> Error {
 
 fn abandoned(queue: &str) -> Error {
     let detail = format!(
-        "this node is stopping and cannot receive the reply; the request to queue {queue} may or \
-         may not be processed: retry on another node"
+        "this node is stopping or cut off, and cannot receive the reply; the request to queue \
+         {queue} may or may not be processed: retry on another node"
     );
     Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
 }

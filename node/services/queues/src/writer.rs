@@ -147,7 +147,8 @@ impl Queues {
     /// command ahead of them is being repeated.
     fn fail_expired_sends(&self, location: PartitionLocation) {
         let now = Instant::now();
-        let expired = self.sends.lock().take_if(location.partition, |call| call.deadline <= now);
+        let is_expired = |call: &SendCall| call.deadline <= now || self.node.is_isolated();
+        let expired = self.sends.lock().take_if(location.partition, is_expired);
         for call in expired {
             call.respond(self, location, Err(&self.node.router.no_leader(location.shard)), 0);
         }

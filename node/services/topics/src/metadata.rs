@@ -115,7 +115,7 @@ impl Topics {
             placements.map(|placement| (placement.shard, nodes_of(&placement.voters))).collect()
         });
         let with_leader = placed.into_iter().map(|(shard, replicas)| {
-            let (leader, term) = self.node.router.leader_and_term(shard);
+            let (leader, term) = self.node.router.advertised_leader(shard);
             (shard, ShardInfo { leader: leader.map(|node| node.0), term, replicas })
         });
         ShardInfos(with_leader.collect())

@@ -42,7 +42,7 @@ impl Transactions {
     /// # Errors
     /// The name is invalid, or the cluster does not support transactions yet.
     pub fn transaction_coordinator(&self, name: &str) -> Result<Option<NodeId>, Error> {
-        Ok(self.node.router.leader(self.coordinator_of(name)?))
+        Ok(self.node.router.advertised_leader(self.coordinator_of(name)?).0)
     }
 
     /// Kafka's `InitProducerId`: fences the earlier producers of a transactional id. Returns the

@@ -111,7 +111,8 @@ impl Transactions {
 
     /// Waits before a retry. Returns `error` if there is no time for one.
     pub(crate) async fn back_off(&self, error: Error, deadline: Instant) -> Result<(), Error> {
-        let may_retry = !self.node.is_stopping() && self.node.backoff().wait_before(deadline).await;
+        let may_retry =
+            self.node.check_serving().is_ok() && self.node.backoff().wait_before(deadline).await;
         if may_retry { Ok(()) } else { Err(error) }
     }
 

@@ -123,6 +123,8 @@ impl Code {
     pub const NO_QUORUM: Self = Self(1035);
     /// The client's permissions have changed: streams and long polls must be restarted.
     pub const PERMISSIONS_CHANGED: Self = Self(1036);
+    /// Fewer replicas are in sync than `min.insync.replicas` requires.
+    pub const TOO_FEW_IN_SYNC: Self = Self(1037);
     /// The request may or may not have been applied.
     pub const OUTCOME_UNKNOWN: Self = Self(1040);
     /// Request/reply: the request was sent, but no reply arrived in time.

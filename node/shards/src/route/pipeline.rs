@@ -346,7 +346,10 @@ impl Pipeline {
     /// Fails the proposals that are overdue, or that can no longer be sent.
     fn expire(&self, router: &Router, window: &mut Window, target: &Target) {
         window.expire_sent(router.failover_grace(), || router.outcome_unknown(self.shard));
-        let (now, is_halted) = (Instant::now(), router.halted_error(self.shard).is_some());
+        let (now, is_refused) = (Instant::now(), router.refusal(self.shard).is_some());
+        if is_refused && router.is_isolated() {
+            window.abandon(&router.outcome_unknown(self.shard));
+        }
         let leads = |replica: &Shard| {
             // Without a quorum, a proposal waits for one like any other.
             if target.has_quorum { replica.accepts_requests() } else { replica.role().leads }
@@ -357,7 +360,8 @@ impl Pipeline {
         }
         let is_open = window.is_open();
         window.fail_unsent(|Proposal { request, responder, term, .. }| {
-            if is_halted || request.options.deadline <= now || (!is_open && responder.is_closed()) {
+            if is_refused || request.options.deadline <= now || (!is_open && responder.is_closed())
+            {
                 return Some(router.no_leader(self.shard));
             }
             // Such a command may rest on what its leader knew in that term.

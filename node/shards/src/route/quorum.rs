@@ -36,12 +36,15 @@ pub(super) struct Quorums {
     /// For each shard, the leader on another node that last reported having no quorum, and when.
     reported: Mutex<BTreeMap<ShardId, (NodeId, Instant)>>,
     halted: Mutex<Halted>,
+    is_isolated: AtomicBool,
 }
 
 /// A shard without a quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct MissingQuorum {
     since: Instant,
+    /// Whether requests fail at once, because the shard has halted or this node is isolated.
+    is_refused: bool,
     shortfall: QuorumShortfall,
 }
 
@@ -150,7 +153,8 @@ impl Router {
         quorums.by_shard.send_if_modified(|by_shard| {
             let entry = |shortfall: QuorumShortfall| {
                 let since = by_shard.get(&shortfall.shard).map_or(now, |known| known.since);
-                (shortfall.shard, MissingQuorum { since, shortfall })
+                let is_refused = shortfall.is_halted() || self.is_isolated();
+                (shortfall.shard, MissingQuorum { since, is_refused, shortfall })
             };
             let all: BTreeMap<ShardId, MissingQuorum> = lacking.into_iter().map(entry).collect();
             let changed = *by_shard != all;
@@ -193,10 +197,31 @@ impl Router {
         self.halted().contains(&(shard, replica))
     }
 
-    /// Returns the error for any new request to a shard, if its halted replicas prevent a quorum.
-    pub(super) fn halted_error(&self, shard: ShardId) -> Option<Error> {
-        let shortfall = self.shortfall(shard).filter(QuorumShortfall::is_halted)?;
+    pub(crate) fn set_isolated(&self, is_isolated: bool) {
+        self.0.quorums.is_isolated.store(is_isolated, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.0.quorums.is_isolated.load(Ordering::Relaxed)
+    }
+
+    /// Returns the error for any request to a shard without a quorum, if waiting cannot help or
+    /// another node would serve it sooner.
+    pub(super) fn refusal(&self, shard: ShardId) -> Option<Error> {
+        let shortfall = self.shortfall(shard).filter(|it| it.is_halted() || self.is_isolated())?;
         Some(Error::no_quorum(&shortfall))
+    }
+
+    /// Like [`leader_and_term`](Self::leader_and_term), for clients. Without a quorum, this node
+    /// would not learn of a successor, so it names no leader.
+    pub fn advertised_leader(&self, shard: ShardId) -> (Option<NodeId>, u64) {
+        let (leader, term) = self.leader_and_term(shard);
+        (leader.filter(|_| !self.is_cut_off_from(shard)), term)
+    }
+
+    /// Whether this node reaches too few of a shard's voters for a quorum.
+    pub fn is_cut_off_from(&self, shard: ShardId) -> bool {
+        self.shortfall(shard).is_some_and(|it| !it.is_halted())
     }
 
     /// Returns a shard's reachable and unreachable voters if it currently has no quorum.
@@ -209,15 +234,18 @@ impl Router {
     }
 
     /// Resolves once a shard has had no quorum for `broker.route.quorum_wait_ms`, so that a request
-    /// can fail early. Never resolves before `from`, unless the shard has halted.
+    /// can fail early. Never resolves before `from`, unless the shard has halted or this node is
+    /// isolated.
     pub async fn quorum_timeout(&self, shard: ShardId, from: Instant) -> QuorumShortfall {
         let wait = Duration::from_millis(self.0.options.quorum_wait_ms);
         let mut by_shard = self.0.quorums.by_shard.subscribe();
         loop {
             let entry = by_shard.borrow_and_update().get(&shard).cloned();
-            let at = entry.as_ref().map(|MissingQuorum { since, shortfall }| {
-                if shortfall.is_halted() { *since } else { from.max(*since + wait) }
-            });
+            let at = entry.as_ref().map(
+                |MissingQuorum { since, is_refused, .. }| {
+                    if *is_refused { *since } else { from.max(*since + wait) }
+                },
+            );
             let time = async {
                 match at {
                     Some(at) => tokio::time::sleep_until(at).await,

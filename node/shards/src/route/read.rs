@@ -45,7 +45,7 @@ impl Router {
         S: Fn(Shard, Request) -> F,
         F: Future<Output = Result<ReadOutput, Error>>,
     {
-        self.halted_error(shard).map_or(Ok(()), Err)?;
+        self.refusal(shard).map_or(Ok(()), Err)?;
         let (mut round, mut skip_backoff) = (0, false);
         loop {
             if round > 0 {

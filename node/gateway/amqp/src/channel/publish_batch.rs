@@ -245,6 +245,14 @@ impl StoreRound {
         error: &Error,
         retry_cause: &mut Option<Error>,
     ) -> PublishOutcome {
+        // A client republishes after a lost connection, but takes a nack for a refusal.
+        if self.confirms
+            && error.is_retryable()
+            && !error.code.is_state_machine_code()
+            && let Err(reason) = self.host.session().check_serving()
+        {
+            return PublishOutcome::Failed(reason.into());
+        }
         let is_retried = match error.kind {
             Kind::NotFound if error.code == Code::RETURNED => return PublishOutcome::Returned,
             Kind::Throttled if error.code.is_state_machine_code() => {

@@ -94,7 +94,7 @@ fn start(
         let sink = (responses, bytes_max, service.options.decoded_bytes_max);
         tokio::select! {
             biased;
-            error = service.session.permissions_changed() => {
+            error = service.session.ended() => {
                 // The client may have disconnected.
                 let _ = error_sender.send(Err(service.status(error))).await;
             }

@@ -85,7 +85,7 @@ async fn run(
     let bytes_max = service.options.answer_bytes_max;
     let result = tokio::select! {
         biased;
-        error = service.session.permissions_changed() => Err(error),
+        error = service.session.ended() => Err(error),
         result = serve_subscription(&mut subscribed, first, requests, responses, bytes_max) => {
             result
         }

@@ -8,7 +8,7 @@ use kontiki_broker::metadata::{NodeInfo, TopicSelector};
 
 use super::{AdminError, error_fields};
 use crate::api::{Api, RequestContext};
-use crate::brokers::Brokers;
+use crate::brokers::{Brokers, controller};
 use crate::data::metadata::{broker_id, host_and_port};
 use crate::groups::text;
 use crate::operations;
@@ -61,8 +61,7 @@ impl Api for DescribeCluster {
         let nodes = nodes.filter(|one| request.include_fenced_brokers || !one.is_fenced);
         response
             .with_cluster_id(text(ClusterId::new(&found.cluster_id).text()))
-            // Any node can handle controller requests.
-            .with_controller_id(broker_id(call.session.node().0))
+            .with_controller_id(controller(&call.session))
             .with_brokers(nodes.collect())
     }
 }

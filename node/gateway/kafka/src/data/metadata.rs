@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use crate::api::{Api, RequestContext, WriteResponse};
-use crate::brokers::Brokers;
+use crate::brokers::{Brokers, controller};
 use crate::error::code;
 use crate::frame::Frame;
 use crate::operations;
@@ -199,7 +199,6 @@ fn build_response(
 ) -> MetadataResponse {
     let (session, version) = (&call.session, call.version);
     let cluster = ClusterId::new(&found.cluster_id).current(session);
-    let local_node = session.node().0;
     let is_librdkafka = call.connection.is_librdkafka.load(Ordering::Relaxed);
     let grace = broker_grace(is_librdkafka, request.topics.as_deref());
     let shown = TopicDescriber {
@@ -218,8 +217,7 @@ fn build_response(
     let topics = found.topics.into_iter().map(|topic| shown.topic(topic, version));
     response
         .with_cluster_id(Some(StrBytes::from_string(cluster.text())))
-        // Any node can handle controller requests.
-        .with_controller_id(broker_id(local_node))
+        .with_controller_id(controller(session))
         .with_brokers(nodes.map(node).collect())
         .with_topics(topics.chain(unknown.into_iter().map(unknown_topic_id)).collect())
         .with_cluster_authorized_operations(operations)

@@ -62,7 +62,7 @@ impl Log {
             "min.insync.replicas is {replicas}, but shard {shard} has only {in_sync} in sync, so \
              nothing was written: retry when its nodes are up, or lower the setting"
         );
-        Err(Error::new(Kind::Unavailable, Code::NO_QUORUM, detail))
+        Err(Error::new(Kind::Unavailable, Code::TOO_FEW_IN_SYNC, detail))
     }
 
     /// Waits until the appended batches meet their requirements, which are given by index in

@@ -231,14 +231,14 @@ impl Queues {
         let state = *consumer.state();
         consumer.state().phase = Phase::Detached;
         let Some(location) = state.location else { return Ok(false) };
-        let is_stopping = self.node.is_stopping();
         let auto_deletes =
             || self.queue_settings(location.partition).is_some_and(|it| it.auto_delete);
-        if is_stopping && !state.is_stored() && auto_deletes() {
+        if !state.is_stored() && auto_deletes() {
             // The leader would delete the queue, although the client may reconnect to another node.
-            return Err(Error::stopping());
+            self.node.check_serving()?;
         }
-        let (release, may_reconnect) = (departure.release, departure.may_reconnect || is_stopping);
+        let may_reconnect = departure.may_reconnect || self.node.check_serving().is_err();
+        let release = departure.release;
         let wire = wire::Attachment { release, may_reconnect, ..self.to_wire(consumer, &state) };
         let cancels = is_permanent && self.node.supports(FeatureLevel::SQS_AMQP);
         let event = if cancels { ConsumerEvent::Cancelled } else { ConsumerEvent::Disconnected };
