@@ -277,6 +277,12 @@ impl Broker {
         &self.services.node
     }
 
+    /// See [`Session::is_congested`].
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        self.node().router.is_congested()
+    }
+
     /// Returns the memory budget for data buffered for clients.
     #[must_use]
     pub fn memory(&self) -> Arc<Memory> {

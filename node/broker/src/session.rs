@@ -227,6 +227,13 @@ impl Session {
         self.services.node.id
     }
 
+    /// Whether this node's writes wait for an overloaded shard. A gateway then starts no more of a
+    /// connection's writes than fit into its [`WriteWindow`](crate::WriteWindow).
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        self.services.node.router.is_congested()
+    }
+
     /// Returns the memory budget for data buffered for clients.
     #[must_use]
     pub fn memory(&self) -> Arc<Memory> {

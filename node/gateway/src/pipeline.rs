@@ -3,18 +3,23 @@
 //!
 //! One task serves each stream. To bound its memory, it stops reading while too many requests are
 //! in flight or have responses that the client has not read. A request's memory reservation is
-//! released when it completes, even if its response is still unread.
+//! released when it completes, even if its response is still unread. While the node is congested,
+//! the task also stops reading once the requests in flight fill a [`WriteWindow`].
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, FuturesUnordered};
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use kontiki_broker::WriteWindow;
 use kontiki_broker::memory::Share;
 use tokio::sync::mpsc;
 
 /// Capacity of the response channel between a stream's task and its connection.
 pub const RESPONSES_MAX: usize = 16;
+/// The interval at which a paused stream checks whether the congestion has ended.
+const CONGESTION_CHECK: Duration = Duration::from_millis(250);
 
 /// Limits on the in-flight requests of one stream.
 #[derive(Debug, Clone, Copy)]
@@ -42,8 +47,8 @@ pub trait PipelineHandler<Q, A> {
     /// Returns the number of partitions or messages in a request.
     fn parts(&self, request: &Q) -> usize;
 
-    /// Returns the size of a request in bytes, for the limit on in-flight bytes. The default of 0
-    /// suits handlers that limit their memory in another way.
+    /// Returns the size of a request in bytes, for the limits on in-flight bytes. With the default
+    /// of 0, the size of its reservation counts.
     fn bytes(&self, _: &Q) -> usize {
         0
     }
@@ -53,6 +58,9 @@ pub trait PipelineHandler<Q, A> {
     fn take_reservation(&self) -> Option<Share> {
         None
     }
+
+    /// See [`kontiki_broker::Session::is_congested`].
+    fn is_congested(&self) -> bool;
 
     /// Starts a request and returns the future of its response. Requests take effect in the order
     /// of these calls.
@@ -125,14 +133,15 @@ pub async fn serve<Q, A, E>(
     let mut in_flight = InFlightRequests::new(order);
     let mut finished: VecDeque<(RequestSize, A)> = VecDeque::new();
     let mut size = RequestSize::default();
-    let mut closed = None;
+    let (mut closed, mut window) = (None, WriteWindow::default());
     loop {
         let pending = in_flight.len() + finished.len();
         if closed.is_some() && pending == 0 {
             break;
         }
         let has_capacity = size.parts < limits.parts && size.bytes < limits.bytes;
-        let can_read = pending < limits.requests && has_capacity;
+        let is_paused = !window.is_open() && handler.is_congested();
+        let can_read = pending < limits.requests && has_capacity && !is_paused;
         tokio::select! {
             () = responses.closed() => return,
             error = &mut stopped, if closed.is_none() => closed = Some(CloseReason::Failed(error)),
@@ -143,17 +152,23 @@ pub async fn serve<Q, A, E>(
                     size.bytes += bytes;
                     let request_size = RequestSize { parts, bytes };
                     let reservation = handler.take_reservation();
+                    let slot = window.start(match &reservation {
+                        Some(share) if bytes == 0 => share.bytes(),
+                        Some(_) | None => bytes,
+                    });
                     in_flight.push(handler.start(request).map(move |response| {
                         drop(reservation);
-                        (request_size, response)
+                        (slot, request_size, response)
                     }));
                 }
                 Some(Err(error)) => closed = Some(CloseReason::Failed(error)),
                 None => closed = Some(CloseReason::HalfClosed),
             },
-            Some(response) = in_flight.next(), if pending > finished.len() => {
-                finished.push_back(response);
+            Some((slot, size, response)) = in_flight.next(), if pending > finished.len() => {
+                window.finish(slot);
+                finished.push_back((size, response));
             }
+            () = async { tokio::time::sleep(CONGESTION_CHECK).await }, if is_paused => {}
             permit = responses.reserve(), if !finished.is_empty() => {
                 let Ok(permit) = permit else { return };
                 let (request_size, response) = finished.pop_front().expect("the branch requires a \

@@ -51,6 +51,8 @@ pub(crate) struct RequestContext {
     pub(crate) connection: Arc<ConnectionState>,
     /// The request's number in its connection's [order](ConnectionState::order).
     pub(crate) number: u64,
+    /// Whether the request has waited so long for the node to read it that its client may give up.
+    pub(crate) is_overdue: bool,
     /// The API version of the request.
     pub(crate) version: i16,
     /// The `client.id` from the request header.

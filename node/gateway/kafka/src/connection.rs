@@ -5,6 +5,7 @@
 //! `read` decodes the requests, `order` tracks the running ones, `write` sends the responses, and
 //! `state` is shared by the handlers.
 
+mod backlog;
 mod order;
 mod read;
 pub(crate) mod state;
@@ -52,7 +53,7 @@ struct InFlightRequest {
 
 /// The handler for a connection's pipelined requests. It only awaits the responses, because each
 /// request was already started when it was read.
-struct AwaitResponse;
+struct AwaitResponse(Arc<Gateway>);
 
 impl PipelineHandler<InFlightRequest, Result<Option<EncodedResponse>, CloseReason>>
     for AwaitResponse
@@ -63,6 +64,10 @@ impl PipelineHandler<InFlightRequest, Result<Option<EncodedResponse>, CloseReaso
 
     fn bytes(&self, request: &InFlightRequest) -> usize {
         request.bytes
+    }
+
+    fn is_congested(&self) -> bool {
+        self.0.broker.is_congested()
     }
 
     fn start(
@@ -113,7 +118,7 @@ async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {
     let stopped = async { CloseReason(gateway.broker.draining().await.detail) };
     let served = pipeline::serve(
         requests,
-        AwaitResponse,
+        AwaitResponse(Arc::clone(&gateway)),
         stopped,
         bounds,
         ResponseOrder::Arrival,

@@ -1,6 +1,7 @@
 //! Tests of a pipeline's ordering, limits and shutdown, without a broker.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
@@ -18,6 +19,7 @@ struct Fixture {
     responses: mpsc::Receiver<Result<u64, StreamError>>,
     started: mpsc::Receiver<u64>,
     completions: Completions,
+    is_congested: Arc<AtomicBool>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
@@ -38,6 +40,7 @@ const HIGH_LIMITS: PipelineLimits =
 struct FakeHandler {
     completions: Completions,
     starting: mpsc::Sender<u64>,
+    is_congested: Arc<AtomicBool>,
 }
 
 impl PipelineHandler<Request, u64> for FakeHandler {
@@ -47,6 +50,10 @@ impl PipelineHandler<Request, u64> for FakeHandler {
 
     fn bytes(&self, request: &Request) -> usize {
         10 * request.1
+    }
+
+    fn is_congested(&self) -> bool {
+        self.is_congested.load(Ordering::Relaxed)
     }
 
     fn start(&self, (id, _): Request) -> BoxFuture<'static, u64> {
@@ -71,7 +78,12 @@ fn fixture_with_order(order: ResponseOrder, limits: PipelineLimits, capacity: us
     let (starting, started) = mpsc::channel(4_096);
     let (stop, stopped) = oneshot::channel();
     let completions: Completions = Arc::default();
-    let handler = FakeHandler { completions: Arc::clone(&completions), starting };
+    let is_congested = Arc::<AtomicBool>::default();
+    let handler = FakeHandler {
+        completions: Arc::clone(&completions),
+        starting,
+        is_congested: Arc::clone(&is_congested),
+    };
     let task = tokio::spawn(async move {
         let stopped = async {
             stopped.await.expect("the fixture is alive");
@@ -79,7 +91,7 @@ fn fixture_with_order(order: ResponseOrder, limits: PipelineLimits, capacity: us
         };
         serve(ReceiverStream::new(received), handler, stopped, limits, order, sender).await;
     });
-    Fixture { requests, responses, started, completions, stop, task }
+    Fixture { requests, responses, started, completions, is_congested, stop, task }
 }
 
 impl Fixture {
@@ -255,4 +267,25 @@ async fn a_disconnect_ends_the_task() {
     drop(responses);
     task.await.expect("no panic");
     drop((requests, started, completions, stop));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_congestion_limits_a_stream_to_its_window() {
+    let mut fixture = fixture(PipelineLimits { parts: usize::MAX, ..HIGH_LIMITS }, 16);
+    let started_after_a_wait = async |fixture: &mut Fixture| {
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        Vec::from_iter(std::iter::from_fn(|| fixture.started.try_recv().ok()))
+    };
+    fixture.is_congested.store(true, Ordering::Relaxed);
+    for id in 0..6 {
+        fixture.send_request(id, 100_000).await;
+    }
+    assert_eq!(started_after_a_wait(&mut fixture).await, [0, 1]);
+    // A slow response shrinks the window to one request.
+    fixture.complete(0);
+    assert!(started_after_a_wait(&mut fixture).await.is_empty());
+    fixture.complete(1);
+    assert_eq!(started_after_a_wait(&mut fixture).await, [2]);
+    fixture.is_congested.store(false, Ordering::Relaxed);
+    assert_eq!(started_after_a_wait(&mut fixture).await, [3, 4, 5]);
 }

@@ -156,6 +156,10 @@ impl StoreRound {
         self.publisher.batch_interval(in_flight).filter(|_| is_current)
     }
 
+    pub(super) fn is_congested(&self) -> bool {
+        self.host.session().is_congested()
+    }
+
     /// Retries until all messages have final outcomes. No other batch may be in flight.
     pub(super) async fn retry(mut self: Arc<Self>, mut batch: Batch) -> Batch {
         let conn = Arc::clone(&self.conn);

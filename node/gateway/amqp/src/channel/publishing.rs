@@ -2,6 +2,9 @@
 //!
 //! Several batches are stored at a time, and confirmed in order. After a failure, those in flight
 //! are retried as one batch before any other starts. `amqp.unconfirmed_bytes_max` bounds them.
+//!
+//! While the node is congested, messages wait here for room in the channel's window. They have no
+//! timeout yet, and the connection keeps reading acknowledgements and heartbeats up to that limit.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,6 +15,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use kontiki_broker::queues::MESSAGES_MAX;
+use kontiki_broker::{WriteSlot, WriteWindow};
 use tokio::time::{Instant, timeout_at};
 
 use super::publish_batch::{Batch, PendingPublish, PublishOutcome, StoreRound};
@@ -33,6 +37,9 @@ pub(super) struct PublishPipeline {
     in_flight: FuturesOrdered<BoxFuture<'static, Batch>>,
     /// The numbers of the messages in flight.
     numbers: Range<usize>,
+    window: WriteWindow,
+    /// For each batch in flight, the end of its numbers and its place in the window.
+    slots: VecDeque<(usize, WriteSlot)>,
     /// The attempt of the batches in flight; `None` while they are being retried.
     round: Option<Arc<StoreRound>>,
     last_start: Instant,
@@ -54,6 +61,8 @@ impl PublishPipeline {
             pending_bytes: 0,
             in_flight: FuturesOrdered::new(),
             numbers: 0..0,
+            window: WriteWindow::default(),
+            slots: VecDeque::new(),
             round: None,
             last_start: Instant::now(),
             checked: None,
@@ -105,6 +114,9 @@ impl PublishPipeline {
         }
         // A direct reply bypasses the queues, so only waiting keeps it behind earlier messages.
         let round = self.round.as_ref().filter(|_| next.reply_address().is_none())?;
+        if !self.window.is_open() && round.is_congested() {
+            return None;
+        }
         let interval = round.batch_interval(self.in_flight.len())?;
         let is_full = self.pending_bytes >= BATCH_BYTES_MAX;
         Some(if is_full { self.last_start } else { self.last_start + interval })
@@ -115,9 +127,12 @@ impl PublishPipeline {
         if self.next_start().is_none_or(|due| due > Instant::now()) {
             return;
         }
+        let begin = || StoreRound::new(&self.conn, Arc::default(), self.confirmed.is_some());
+        let round = Arc::clone(self.round.get_or_insert_with(begin));
+        let bytes_max = if round.is_congested() { WriteWindow::BYTES_MIN } else { BATCH_BYTES_MAX };
         let (mut bytes, is_first) = (0, self.in_flight.is_empty());
         let fits = |entry: &&PendingPublish| {
-            let fits = bytes < BATCH_BYTES_MAX && (is_first || entry.reply_address().is_none());
+            let fits = bytes < bytes_max && (is_first || entry.reply_address().is_none());
             bytes += if fits { entry.cost.memory.bytes() } else { 0 };
             fits
         };
@@ -126,10 +141,9 @@ impl PublishPipeline {
             true => self.pending.drain(..count).collect(),
             false => std::mem::take(&mut self.pending).into(),
         };
-        let begin = || StoreRound::new(&self.conn, Arc::default(), self.confirmed.is_some());
-        let round = Arc::clone(self.round.get_or_insert_with(begin));
         self.in_flight.push_back(round.store(Batch::new(self.numbers.end, entries), MESSAGES_MAX));
         self.numbers.end += count;
+        self.slots.push_back((self.numbers.end, self.window.start(bytes)));
         self.pending_bytes -= bytes;
         (self.last_start, self.checked) = (Instant::now(), None);
     }
@@ -165,6 +179,9 @@ impl PublishPipeline {
             return Ok(());
         }
         self.numbers.start += batch.entries.len();
+        while let Some((_, slot)) = self.slots.pop_front_if(|(end, _)| *end <= self.numbers.start) {
+            self.window.finish(slot);
+        }
         if self.in_flight.is_empty() {
             (self.round, self.numbers) = (None, 0..0);
         }

@@ -57,6 +57,10 @@ impl PipelineHandler<v1::PublishRequest, v1::PublishStreamResponse> for PublishH
         request.encoded_len()
     }
 
+    fn is_congested(&self) -> bool {
+        self.service.session.is_congested()
+    }
+
     fn take_reservation(&self) -> Option<Share> {
         self.reservations.next()
     }

@@ -51,6 +51,10 @@ impl PipelineHandler<v1::ProduceRequest, v1::ProduceResponse> for ProduceHandler
         request.partitions.len()
     }
 
+    fn is_congested(&self) -> bool {
+        self.service.session.is_congested()
+    }
+
     fn take_reservation(&self) -> Option<Share> {
         self.reservations.next()
     }

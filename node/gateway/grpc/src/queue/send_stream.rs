@@ -48,6 +48,10 @@ impl PipelineHandler<v1::SendRequest, v1::SendStreamResponse> for SendHandler {
         request.messages.len()
     }
 
+    fn is_congested(&self) -> bool {
+        self.service.session.is_congested()
+    }
+
     fn take_reservation(&self) -> Option<Share> {
         self.reservations.next()
     }

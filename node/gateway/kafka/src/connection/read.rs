@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt as _, BufReader, ReadHalf};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::backlog::SocketBacklog;
 use super::state::ConnectionState;
 use super::{CloseReason, InFlightRequest, Socket};
 use crate::api::{ApiEntry, RequestContext};
@@ -47,6 +48,9 @@ pub(super) struct RequestReader {
     pipelined: Option<(ApiKey, u64)>,
     /// Reading is paused until this time.
     muted_until: Option<Instant>,
+    /// When the last request was started.
+    read_at: Instant,
+    backlog: SocketBacklog,
     /// No further request is read.
     closed: bool,
     /// Notified when the client has closed its side.
@@ -91,6 +95,8 @@ impl RequestReader {
             memory,
             pipelined,
             muted_until,
+            read_at: Instant::now(),
+            backlog: SocketBacklog::default(),
             closed,
             client_closed,
         }
@@ -99,6 +105,8 @@ impl RequestReader {
     /// Reads and starts the next request. Returns `None` if the client has closed its side or
     /// reading has been stopped.
     pub(super) async fn next(&mut self) -> Option<Result<InFlightRequest, CloseReason>> {
+        let is_congested = self.gateway.broker.is_congested();
+        let paused = if is_congested { self.read_at.elapsed() } else { Duration::ZERO };
         if let Some(until) = self.muted_until.take() {
             sleep_until(until).await;
         }
@@ -106,7 +114,8 @@ impl RequestReader {
             return None;
         }
         self.state.wait_until_resumed().await;
-        let next = self.read().await.transpose();
+        let next = self.read(paused).await.transpose();
+        self.read_at = Instant::now();
         match &next {
             Some(Ok(_)) => {}
             Some(Err(_)) => self.closed = true,
@@ -118,8 +127,11 @@ impl RequestReader {
         next
     }
 
-    async fn read(&mut self) -> Result<Option<InFlightRequest>, CloseReason> {
+    async fn read(&mut self, paused: Duration) -> Result<Option<InFlightRequest>, CloseReason> {
+        let ready_at = Instant::now();
         let Some(size) = self.read_size().await? else { return Ok(None) };
+        let now = Instant::now();
+        self.backlog.on_request(paused, now - ready_at, now);
         if self.caller.expects_token() {
             check_size(size, UNAUTHENTICATED_BYTES_MAX, "SASL")?;
             let (token, _share) = self.read_body(&[], size, Purpose::Small).await?;
@@ -165,7 +177,8 @@ impl RequestReader {
         let current = || can_pipeline.then(|| (key, state.resubmissions.load(Ordering::Relaxed)));
         // After a resubmission, a new batch would arrive before those that are still to be
         // resubmitted, and would have to be resubmitted too.
-        if self.pipelined.is_none() || self.pipelined != current() {
+        // A refusal must reach the client at once, so that it stops sending.
+        if self.pipelined.is_none() || self.pipelined != current() || self.backlog.is_overdue() {
             state.order.wait_until_idle().await;
             self.pipelined = current();
         }
@@ -221,6 +234,7 @@ impl RequestReader {
             options: Arc::clone(&self.gateway.options),
             connection: Arc::clone(&self.state),
             number: running.number,
+            is_overdue: self.backlog.is_overdue(),
             version,
             client_id: header.client_id,
             peer_address: self.caller.peer_address(),
@@ -233,7 +247,9 @@ impl RequestReader {
             let _guards = (running, share);
             response.await
         };
-        Ok(InFlightRequest { bytes: size, response: Box::pin(response) })
+        // A quick refusal must not widen the window. An overdue request runs alone anyway.
+        let bytes = if self.backlog.is_overdue() { 0 } else { size };
+        Ok(InFlightRequest { bytes, response: Box::pin(response) })
     }
 
     /// Reads the size prefix of the next request. Returns `None` if the client has disconnected.

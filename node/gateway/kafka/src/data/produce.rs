@@ -220,6 +220,11 @@ impl ProducePlan {
                 let text = "acks must be 0, 1 or -1 (all)";
                 return Some(PartitionError::new(ResponseError::InvalidRequiredAcks, text));
             }
+            if call.is_overdue && self.acks != 0 {
+                let text = "the cluster is overloaded, and the batch has waited too long to be read; \
+                            it was not stored: retry, and reduce the load if this happens often";
+                return Some(PartitionError::new(ResponseError::NotEnoughReplicas, text));
+            }
             if resolved_name.is_none() {
                 let text = "topic with this id does not exist: it may have been deleted";
                 return Some(PartitionError::new(ResponseError::UnknownTopicId, text));

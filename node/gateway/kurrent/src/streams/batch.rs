@@ -9,10 +9,10 @@ use std::pin::pin;
 use futures_util::Stream;
 use futures_util::future::{Fuse, FutureExt as _};
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
-use kontiki_broker::Session;
 use kontiki_broker::events::Turn;
 use kontiki_broker::events::request::Expected;
 use kontiki_broker::memory::Share;
+use kontiki_broker::{Session, WriteWindow};
 use kontiki_grpc::Reservations;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
@@ -64,9 +64,12 @@ pub(super) async fn serve(
     let (mut turn, mut successor) = (Some(Turn::default()), pin!(Fuse::terminated()));
     // An error that ends the call must not hide the results of the appends that have started.
     let (mut end, mut unsent) = (None, VecDeque::new());
+    let mut window = WriteWindow::default();
     while end.is_none() || !in_flight.is_empty() || !unsent.is_empty() {
-        let has_room =
-            unsent.is_empty() && in_flight.len() < ROUNDS_MAX && bytes < IN_FLIGHT_BYTES_MAX;
+        let has_room = unsent.is_empty()
+            && in_flight.len() < ROUNDS_MAX
+            && bytes < IN_FLIGHT_BYTES_MAX
+            && (window.is_open() || !session.is_congested());
         tokio::select! {
             biased;
             () = responses.closed(), if end.is_none() => end = Some(Ok(())),
@@ -77,7 +80,8 @@ pub(super) async fn serve(
                     permit.send(Ok(response));
                 }
             }
-            Some((size, results)) = in_flight.next() => {
+            Some((size, slot, results)) = in_flight.next() => {
+                window.finish(slot);
                 bytes -= size;
                 for result in results {
                     match result {
@@ -99,8 +103,9 @@ pub(super) async fn serve(
                         let builders = finished.iter().flat_map(|it| &it.builder);
                         let size: usize = builders.map(Builder::bytes).sum();
                         bytes += size;
+                        let slot = window.start(size);
                         let performed = perform(session, &gateway.store, finished, own);
-                        in_flight.push_back(performed.map(move |results| (size, results)));
+                        in_flight.push_back(performed.map(move |results| (size, slot, results)));
                     }
                     last => end = Some(last.map(drop)),
                 }
