@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use kontiki_broker::ServingState;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, ToSocketAddrs};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -16,6 +16,26 @@ const BIND_RETRY: Duration = Duration::from_secs(1);
 const DRAIN_GRACE: Duration = Duration::from_secs(1);
 /// The time for which a new connection waits for a node that is catching up.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(3);
+
+/// The number of connections that can wait to be accepted, unless `net.core.somaxconn` is lower.
+/// Tokio's default of 128 overflows when the clients of a failed node reconnect.
+const BACKLOG: u32 = 16_384;
+
+/// Listens on the first address that can be bound.
+async fn listen(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
+    let bind = |address: SocketAddr| {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(BACKLOG)
+    };
+    let unresolved = io::Error::new(io::ErrorKind::InvalidInput, "the host name has no address");
+    let mut bound = Err(unresolved);
+    for address in tokio::net::lookup_host(address).await? {
+        bound = bound.or_else(|_| bind(address));
+    }
+    bound
+}
 
 /// Resolves to `Ok` when the connection must close.
 pub(crate) type CloseSignal = oneshot::Receiver<()>;
@@ -77,7 +97,7 @@ pub(crate) struct ClosableListener {
 
 impl ClosableListener {
     pub(crate) async fn bind(address: &str) -> io::Result<Self> {
-        let socket = TcpListener::bind(address).await?;
+        let socket = listen(address).await?;
         Ok(Self {
             address: socket.local_addr()?,
             socket: Some(socket),
@@ -130,7 +150,7 @@ impl ClosableListener {
         if state >= closed_from {
             self.socket = None;
         } else if self.socket.is_none() {
-            let bound = TcpListener::bind(self.address).await;
+            let bound = listen(self.address).await;
             if bound.is_err() {
                 sleep(BIND_RETRY).await;
             }
