@@ -254,19 +254,11 @@ impl Session {
         &self.caller.client
     }
 
-    /// Resolves with an error when long-lived streams must end: the node is shutting down, the
-    /// client's login has expired, or its permissions have changed.
+    /// Resolves with an error when long-lived streams must end: the node sends its clients
+    /// elsewhere, the client's login has expired, or its permissions have changed or are unknown.
     pub async fn ended(&self) -> Error {
         tokio::select! {
-            () = self.services.node.stopped() => Error::stopping(),
-            error = self.permissions_changed() => error,
-        }
-    }
-
-    /// Resolves when the client's permissions change, or when this node is too far behind to know
-    /// them.
-    pub async fn permissions_changed(&self) -> Error {
-        tokio::select! {
+            error = self.services.node.draining() => error,
             () = self.caller.client.changed() => Error::permissions_changed(),
             () = self.caller.client.rights_unknown() => Error::not_caught_up(),
         }

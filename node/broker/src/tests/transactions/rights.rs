@@ -139,7 +139,7 @@ async fn a_unit_counts_as_one_request_and_needs_a_valid_login() {
 
     let disable = UserChange { name, disabled: Some(true), ..UserChange::default() };
     node.session.alter_user(disable).await.unwrap();
-    let ended = ann.permissions_changed().await;
+    let ended = ann.ended().await;
     assert_eq!(ann.commit_unit(keyed("second")).await, Err(ended));
     assert_eq!(node.session.describe_key("second").await, Ok(None));
 }
