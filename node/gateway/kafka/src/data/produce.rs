@@ -221,7 +221,7 @@ impl ProducePlan {
                 return Some(PartitionError::new(ResponseError::InvalidRequiredAcks, text));
             }
             if call.is_overdue && self.acks != 0 {
-                let text = "the cluster is overloaded, and the batch has waited too long to be read; \
+                let text = "the cluster is overloaded, and the batch waited too long to be read; \
                             it was not stored: retry, and reduce the load if this happens often";
                 return Some(PartitionError::new(ResponseError::NotEnoughReplicas, text));
             }
