@@ -100,6 +100,12 @@ impl Error {
         if let Some(error) = details::error(status) {
             return error.into();
         }
+        // Tonic reconnects after a node has closed the connection. If that fails, nothing was sent.
+        let mut causes = std::iter::successors(std::error::Error::source(status), |it| it.source());
+        if let Some(refusal) = causes.find(|it| it.is::<tonic::ConnectError>()) {
+            let message = format!("{address} is unreachable: {refusal}");
+            return Self::new(ErrorKind::Unavailable, message);
+        }
         let message = match (status.code(), status.message()) {
             (Code::Unimplemented, "") => {
                 format!("{address} does not support this call: upgrade the node")
@@ -124,6 +130,11 @@ impl Error {
             | Code::DataLoss => ErrorKind::Unknown,
         };
         Self::new(kind, message)
+    }
+
+    /// Whether the connection has failed, so that the next call should open a new one.
+    pub(crate) fn is_transport_failure(&self) -> bool {
+        self.code == 0 && matches!(self.kind, ErrorKind::Unknown | ErrorKind::Unavailable)
     }
 }
 
@@ -173,6 +184,18 @@ mod tests {
     fn a_call_that_an_older_node_lacks_says_to_upgrade() {
         let error = Error::from_status(&Status::unimplemented(""), "a:1");
         assert_eq!(error.to_string(), "a:1 does not support this call: upgrade the node");
+    }
+
+    #[tokio::test]
+    async fn a_call_that_could_not_reconnect_was_not_sent() {
+        let closed = tokio::net::TcpSocket::new_v4().unwrap();
+        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let uri = format!("http://{}", closed.local_addr().unwrap());
+        let channel = tonic::transport::Endpoint::from_shared(uri).unwrap().connect_lazy();
+        let mut queues = v1::queue_client::QueueClient::new(channel);
+        let status = queues.send(v1::SendRequest::default()).await.unwrap_err();
+        let error = Error::from_status(&status, "a:1");
+        assert!(error.surely_not_done() && error.is_retriable(), "{error}");
     }
 
     #[test]

@@ -163,10 +163,11 @@ impl<'a, C: StreamingCall> RequestStream<'a, C> {
         Error::new(v1::ErrorKind::Unknown, message)
     }
 
-    /// Fails all in-flight requests. If the node ended the stream with an error code, it had not
-    /// started them, so they get that error. Otherwise their outcome is unknown.
+    /// Fails all in-flight requests. If the node was unreachable, or ended the stream with an error
+    /// code, it had not started them, so they get that error. Otherwise their outcome is unknown.
     pub(crate) fn fail(&mut self, error: &Error) {
-        let kind = if error.code == 0 { v1::ErrorKind::Unknown } else { error.kind };
+        let is_unstarted = error.code != 0 || error.kind == v1::ErrorKind::Unavailable;
+        let kind = if is_unstarted { error.kind } else { v1::ErrorKind::Unknown };
         for (_, request) in std::mem::take(&mut self.in_flight) {
             let _ = request.response_tx.send(Err(Error { kind, ..error.clone() }));
         }

@@ -307,7 +307,7 @@ impl Subscription {
         if let Some(stream) = self.stream.take() {
             tracing::debug!(address = %stream.address, error = %failure, "subscription failed");
             self.client.cache().avoid(&stream.address);
-            if failure.kind == ErrorKind::Unknown && failure.code == 0 {
+            if failure.is_transport_failure() {
                 self.client.pool().discard(&stream.address);
             }
         }

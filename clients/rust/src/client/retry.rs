@@ -214,7 +214,7 @@ impl Client {
                 Error::new(v1::ErrorKind::Unknown, message)
             }
         };
-        if failure.kind == v1::ErrorKind::Unknown && failure.code == 0 {
+        if failure.is_transport_failure() {
             self.pool().discard(address);
         }
         Err(failure)
