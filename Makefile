@@ -90,6 +90,11 @@ test-all: test ## Run all of the above, release build tests, long simulations an
 	BUILD=release scripts/test benchmarks
 	scripts/test deny release-lints long-simulation
 
+.PHONY: test-availability
+test-availability: build ## Measure running clients during faults of 90 s; ARGS=--help lists the options
+	@scripts/prepare availability
+	@$(RELEASE) scripts/availability $(ARGS)
+
 .PHONY: test-kubernetes
 test-kubernetes: ## Test the chart on a real cluster; CONTEXT=NAME IMAGE=NAME:TAG, ARGS=--help for more
 	@scripts/deployment cluster $(if $(CONTEXT),--context "$(CONTEXT)") $(if $(IMAGE),--image "$(IMAGE)") $(ARGS)

@@ -181,6 +181,7 @@ nav:
           - reference/apply.md
           - reference/links.md
           - reference/sizing.md
+          - reference/availability.md
   - Internals:
       - internals/README.md
       - internals/replication.md

@@ -33,6 +33,7 @@ FORMATTER = "com.google.googlejavaformat:google-java-format:1.28.0"
 LIBRARIES = {
     "Connectors": ["org.apache.kafka:connect-api:4.4.0"],
     "KafkaLogins": [CLIENT, LOGGER],
+    "NumberedRecords": [LOGGER, CLIENT],
     # Maven takes the first version of the logging API, and that of the client would log nothing.
     "ShareAccounts": [LOGGER, CLIENT],
     "ShareConsumers": [LOGGER, CLIENT],

@@ -237,22 +237,19 @@ class RabbitMq(Cluster):
     def install(self) -> None:
         script("tool", "rabbitmq-server")
 
-    def launch(self) -> list[int]:
-        programs = Path(script("tool", "rabbitmq-server"))
-        mapper = self.port(0, 2)
+    def prepare(self, programs: Path) -> dict[str, str]:
+        """Writes the files that all nodes share, and returns their common variables."""
         cookie = self.folder / ".erlang.cookie"
         cookie.touch(0o600)
         cookie.write_text(secrets.token_hex())
         (self.folder / "empty").touch()
         (self.folder / "plugins").write_text("[].\n")
-        self.spawn(programs / "epmd", "-address", HOST, "-port", str(mapper))
-        self.children[-1].until("its port", lambda: listens(mapper))
-        shared = {
+        return {
             # The installation has its own Erlang.
             "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",
             "HOME": str(self.folder),
             "ERL_EPMD_ADDRESS": HOST,
-            "ERL_EPMD_PORT": str(mapper),
+            "ERL_EPMD_PORT": str(self.port(0, 2)),
             "RABBITMQ_CONF_ENV_FILE": str(self.folder / "empty"),
             "RABBITMQ_ENABLED_PLUGINS_FILE": str(self.folder / "plugins"),
             "RABBITMQ_MNESIA_BASE": str(self.folder / "data"),
@@ -264,6 +261,12 @@ class RabbitMq(Cluster):
             # The script then replaces itself with the server.
             "RUNNING_UNDER_SYSTEMD": "true",
         }
+
+    def launch(self) -> list[int]:
+        programs = Path(script("tool", "rabbitmq-server"))
+        mapper, shared = self.port(0, 2), self.prepare(programs)
+        self.spawn(programs / "epmd", "-address", HOST, "-port", str(mapper))
+        self.children[-1].until("its port", lambda: listens(mapper))
         names = [f"compare{node}@localhost" for node in NODES]
         pids = []
         for node in NODES:

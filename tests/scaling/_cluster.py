@@ -102,14 +102,14 @@ class Cluster(ServerCluster):
         self.rebalance()
 
 
-class LimitedCluster(Cluster):
-    """Each node has its own network namespace, and one link to a private bridge.
+class Network:
+    """A network namespace for each node, with one link to a private bridge.
 
     The calling thread enters the bridge's namespace, and never leaves it.
     """
 
-    def __init__(self, directory: Path, *settings: str) -> None:
-        super().__init__(directory, *settings)
+    def __init__(self) -> None:
+        # The start of a command that runs in each node's namespace.
         self.namespaces: dict[int, list[str]] = {}
         self.holders = contextlib.ExitStack()
         try:
@@ -130,11 +130,7 @@ class LimitedCluster(Cluster):
                 f"kernel with bridge, veth and tbf: {error}"
             ) from None
 
-    def close(self) -> None:
-        super().close()
-        self.holders.close()
-
-    def prepare_host(self, node: int) -> str:
+    def add_host(self, node: int) -> str:
         # This process keeps the namespace until its input is closed.
         command = "unshare", "--net", "sh", "-c", "echo && exec cat"
         pipe = subprocess.PIPE
@@ -148,14 +144,29 @@ class LimitedCluster(Cluster):
             run(*inside, "ip", "link", "set", device, "up")
         return f"10.0.0.{node}"
 
+
+class LimitedCluster(Cluster):
+    """Its nodes run in a `Network`."""
+
+    def __init__(self, directory: Path, *settings: str) -> None:
+        super().__init__(directory, *settings)
+        self.network = Network()
+
+    def close(self) -> None:
+        super().close()
+        self.network.holders.close()
+
+    def prepare_host(self, node: int) -> str:
+        return self.network.add_host(node)
+
     def server_command(self, node: int) -> list[str]:
-        return [*self.namespaces[node], self.binary, "server", "--insecure"]
+        return [*self.network.namespaces[node], self.binary, "server", "--insecure"]
 
     @contextlib.contextmanager
     def limited(self, mbit: float) -> Iterator[None]:
         """Limits both directions of each node's link."""
         ends: list[tuple[list[str], str]] = []
-        for node, inside in self.namespaces.items():
+        for node, inside in self.network.namespaces.items():
             ends += [(inside, "eth0"), ([], f"node{node}")]
         limit = f"tbf rate {mbit}mbit burst 16k latency 1s"
         for inside, device in ends:
