@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use crate::clocks::POLL_INTERVAL;
 
-/// The number of round trips whose mean is a link's delay.
-const DELAY_SAMPLES: usize = 10;
-/// The number of round trips whose minimum is a link's round-trip time.
-const ROUND_TRIP_SAMPLES: usize = 4;
+/// The number of round trips from which a link's state is computed.
+const SAMPLES_MAX: usize = 10;
+/// The number of round trips on a connection before its shortest one counts.
+const SAMPLES_MIN: usize = 4;
 /// Limits the weight of one round trip in the mean.
-const SAMPLE_MAX: Duration = Duration::from_secs(1);
+const DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The state of the link from this node to a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Contact {
     }
 
     pub(super) fn on_response(&mut self, round_trip: Duration) {
-        self.round_trips.truncate(DELAY_SAMPLES - 1);
+        self.round_trips.truncate(SAMPLES_MAX - 1);
         self.round_trips.push_front(round_trip);
         (self.responded_at, self.polls) = (Instant::now(), self.polls + 1);
     }
@@ -62,16 +62,16 @@ impl Contact {
 
     pub(super) fn state(&self, node: NodeId) -> LinkState {
         let silence = self.responded_at.elapsed();
-        let shortest = self.round_trips.iter().take(ROUND_TRIP_SAMPLES).min().copied();
-        let samples = || self.round_trips.iter().map(|time| SAMPLE_MAX.min(*time));
+        let shortest = self.round_trips.iter().take(self.polls).min().copied();
+        let samples = || self.round_trips.iter().map(|time| DELAY_MAX.min(*time));
         // The longest round trip is left out, so that one pause does not make a link slow.
         let sum = samples().sum::<Duration>() - samples().max().unwrap_or_default();
         let mean = sum / (self.round_trips.len().max(2) - 1) as u32;
-        let overdue = silence.saturating_sub(POLL_INTERVAL * 3 / 2).min(SAMPLE_MAX);
+        let overdue = silence.saturating_sub(POLL_INTERVAL * 3 / 2).min(DELAY_MAX);
         LinkState {
             node,
             silence,
-            round_trip: shortest.filter(|_| self.polls >= ROUND_TRIP_SAMPLES),
+            round_trip: shortest.filter(|_| self.polls >= SAMPLES_MIN),
             delay: mean.max(overdue),
             is_closed: self.is_closed,
         }

@@ -59,6 +59,8 @@ struct State {
     peers: BTreeMap<NodeId, (Instant, Fitness)>,
     /// The minority that has been slow for the longest time.
     slow_nodes: Vec<NodeId>,
+    /// The nodes to which this one has no working link, although it may still be connected.
+    lost_nodes: Vec<u32>,
     is_isolated: bool,
 }
 
@@ -69,6 +71,8 @@ struct History {
     cut_nodes: Vec<u32>,
     isolation: Duration,
     delayed_bytes: u64,
+    /// The moving average of the bytes per second that have waited for a link.
+    delayed_rate: f64,
     full_link_at: Option<Instant>,
 }
 
@@ -112,6 +116,7 @@ impl Cluster {
         let state = self.judgment();
         let peer = state.peers.get(&node).filter(|(at, _)| millis(at.elapsed()) < REPORT_TTL_MS);
         let report = if node == self.0.node { Some(&state.own) } else { peer.map(|(_, it)| it) };
+        let is_available = is_available && !state.lost_nodes.contains(&node.0);
         match report.filter(|report| is_available && !report.stopping) {
             None => Rank::Unavailable,
             Some(report) if report.in_minority => Rank::InMinority,
@@ -165,17 +170,19 @@ impl Cluster {
             self.judge_isolation(history, in_minority && evidence.others_have_quorum(), elapsed);
         let slowness = history.demotion.slowness();
         let slow_nodes = evidence.slow_nodes(slowness).into_iter().map(NodeId).collect();
-        let mut state = self.judgment();
+        let (lost_nodes, mut state) = (evidence.lost_nodes(), self.judgment());
         let stopping = state.own.stopping;
         let own = Fitness { cut_nodes, slowness, in_minority, stopping, ..Fitness::default() };
-        *state = State { own, peers, slow_nodes, is_isolated };
+        *state = State { own, peers, slow_nodes, lost_nodes, is_isolated };
     }
 
     fn judge_speed(&self, history: &mut History, evidence: &Evidence<'_>, elapsed: Duration) {
         let (raft, is_slow) = (&self.0.raft, history.demotion.slowness().is_some());
         let bytes = raft.delayed_bytes();
         let sent = bytes - std::mem::replace(&mut history.delayed_bytes, bytes);
-        if sent as f64 >= FULL_LINK_RATE * elapsed.as_secs_f64() {
+        history.delayed_rate += (sent as f64 - history.delayed_rate * elapsed.as_secs_f64())
+            / FULL_LINK_TTL.as_secs_f64();
+        if history.delayed_rate >= FULL_LINK_RATE {
             history.full_link_at = Some(Instant::now());
         }
         // Delays from the node's own load would follow the leaderships to the next node.

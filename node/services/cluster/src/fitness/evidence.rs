@@ -66,10 +66,16 @@ impl Evidence<'_> {
         inbound.max(is_silent(link).then_some(link.silence_ms))
     }
 
+    /// Returns the members to which this node has no working link.
+    pub(super) fn lost_nodes(&self) -> Vec<u32> {
+        let failed = self.links(self.own).filter(|link| self.outage_ms(link).is_some());
+        failed.map(|link| link.node).collect()
+    }
+
     /// Whether this node and those to which it has working links are no majority.
     pub(super) fn is_in_minority(&self) -> bool {
-        let failed = self.links(self.own).filter(|link| self.outage_ms(link).is_some()).count();
-        failed > 0 && !self.is_majority(self.members.len() - failed)
+        let lost = self.lost_nodes().len();
+        lost > 0 && !self.is_majority(self.members.len() - lost)
     }
 
     /// Returns the nodes to which this node has no working link, although a majority has one.
@@ -88,22 +94,27 @@ impl Evidence<'_> {
         let (node, age_ms, report) = peer;
         let Some(link) = link_to(report, target) else { return false };
         let margin_ms = POLL_MARGIN_MS + 2 * self.round_trip_max_ms;
-        let usual_ms = link_to(self.own, node).map_or(0, |it| it.delay_ms);
+        // Loss raises the mean round trip above the shortest one, and distance does not.
+        let usual_ms = link_to(self.own, node).map(|it| it.delay_ms).max(link.round_trip_ms);
         link.round_trip_ms.is_some()
             && link.silence_ms + age_ms + margin_ms < outage_ms
             && !is_silent(link)
             // All links of a lossy node fail in turn, which must not demote its peers in turn.
-            && !is_slow(link.delay_ms, usual_ms.max(self.round_trip_max_ms))
+            && !is_slow(link.delay_ms, usual_ms.unwrap_or(0))
             && self.reported_silence_ms(target, node).is_none()
     }
 
-    /// Whether the other nodes probably have a quorum: in the last report from any of them, they
+    /// Whether the lost nodes probably have a quorum: in the last report from any of them, they
     /// were a connected majority, and they have not closed their connections since.
     pub(super) fn others_have_quorum(&self) -> bool {
-        let newest = self.peers.iter().min_by_key(|(_, (age_ms, _))| *age_ms);
+        let lost = self.lost_nodes();
+        let reports = self.peers.iter().filter(|(node, _)| lost.contains(node));
+        let newest = reports.min_by_key(|(_, (age_ms, _))| *age_ms);
         let Some((sender, (_, report))) = newest else { return false };
         let connected = self.links(report).filter(|link| !is_silent(link)).map(|link| link.node);
-        let may_run = |node: &u32| link_to(self.own, *node).is_some_and(|link| !link.closed);
+        let may_run = |node: &u32| {
+            lost.contains(node) && link_to(self.own, *node).is_some_and(|link| !link.closed)
+        };
         self.is_majority(connected.chain([*sender]).filter(may_run).count())
     }
 

@@ -105,6 +105,26 @@ fn the_peers_of_a_lossy_or_nearly_isolated_node_stay_fit() {
 }
 
 #[test]
+fn a_cut_link_to_a_distant_node_is_noticed() {
+    let mut nodes = Nodes::new(3);
+    nodes.delay(2, 3, 80);
+    nodes.link(3, 2).round_trip_ms = Some(80);
+    nodes.cut(1, 2);
+    assert_eq!(nodes.cuts(), [vec![2], vec![1], vec![]]);
+}
+
+#[test]
+fn both_nodes_of_a_cut_off_pair_are_isolated() {
+    let mut nodes = Nodes::new(5);
+    for other in 3..=5 {
+        nodes.silence(1, other, 6_000);
+        nodes.silence(2, other, 6_000);
+        nodes.0.get_mut(&other).unwrap().0 = 6_000;
+    }
+    assert_eq!(nodes.isolated()[..2], [true; 2]);
+}
+
+#[test]
 fn a_node_that_no_other_can_call_is_isolated() {
     let mut nodes = Nodes::new(3);
     nodes.silence(2, 1, 6_000);
