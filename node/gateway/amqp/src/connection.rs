@@ -38,7 +38,8 @@ use crate::wire::fields::estimated_size;
 use crate::wire::frame::FrameKind;
 use crate::wire::method::{self as methods, Fault};
 
-/// Time limit for channels to store pending publishes and requeue unacknowledged messages.
+/// Time limit for channels to store more of their pending publishes, and to requeue unacknowledged
+/// messages.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(40);
 /// Time limit for the client to read the last frames and respond to `connection.close`.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -193,9 +194,15 @@ async fn run(
 /// Closes the channels, and returns whether they finished in time. An isolated node keeps the
 /// publishes that it has read, because a client without confirms does not repeat them.
 async fn drain(channels: Channels, mut state: watch::Receiver<ServingState>) -> bool {
+    let backlog = channels.backlog();
     let expired = async {
-        state.wait_for(|it| *it != ServingState::Isolated).map(drop).await;
-        sleep(DRAIN_TIMEOUT).await;
+        // A full link can take minutes to store the backlog.
+        let mut before = usize::MAX;
+        while backlog.used() < before {
+            state.wait_for(|it| *it != ServingState::Isolated).map(drop).await;
+            before = backlog.used();
+            sleep(DRAIN_TIMEOUT).await;
+        }
     };
     tokio::select! {
         biased;

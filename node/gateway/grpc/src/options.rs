@@ -50,8 +50,9 @@ pub struct Options {
     /// reads them. Capped at 1/128 of `broker.memory.client_bytes_max`. 65,535 ..= 64 MiB; default
     /// 1 MiB.
     pub stream_window_bytes: u32,
-    /// HTTP/2 flow-control window of one connection, shared by all its streams. Capped at 1/64 of
-    /// `broker.memory.client_bytes_max`. 65,535 ..= 256 MiB; default 4 MiB.
+    /// HTTP/2 flow-control window of one connection, shared by all its streams. A stream of writes
+    /// that the node has paused occupies its own window of it. Capped at 1/64 of
+    /// `broker.memory.client_bytes_max`. 65,535 ..= 256 MiB; default 16 MiB.
     pub connection_window_bytes: u32,
     /// Maximum total size of the headers of one call. 4 KiB ..= 1 MiB; default 16 KiB.
     pub header_bytes_max: u32,
@@ -75,7 +76,7 @@ impl Default for Options {
             keepalive_interval_ms: 20_000,
             keepalive_timeout_ms: 10_000,
             stream_window_bytes: 1 << 20,
-            connection_window_bytes: 4 << 20,
+            connection_window_bytes: 16 << 20,
             header_bytes_max: 16 << 10,
             health_watch_ms: 1_000,
         }
@@ -152,7 +153,7 @@ mod tests {
             options.cap_windows(memory_bytes);
             (options.stream_window_bytes, options.connection_window_bytes)
         };
-        assert_eq!(capped(1 << 30), (1 << 20, 4 << 20));
+        assert_eq!(capped(1 << 30), (1 << 20, 16 << 20));
         assert_eq!(capped(64 << 20), (512 << 10, 1 << 20));
         assert_eq!(capped(1), (65_535, 65_535));
     }

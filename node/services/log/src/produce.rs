@@ -48,6 +48,8 @@ pub enum Acks {
     /// The write is acknowledged once a quorum has it on disk.
     #[default]
     Quorum,
+    /// Kafka's `acks=0`: like `Quorum`, but only the gateway learns the result.
+    Unreported,
     /// Kafka's `acks=all`: like `Quorum`, but at least the topic's `min.insync.replicas` have it.
     InSync,
 }
@@ -267,8 +269,9 @@ impl Log {
             self.check_in_sync(location.shard, in_sync_min, lagging).map_err(with_partition)?;
         let batch = self.checked_batch(kafka, data, &settings, requires_keys, validated, semantics);
         let batch = batch.map_err(with_partition)?;
-        // Without a response, no client would retry a write that is dropped early.
-        let admission = if acks == Acks::None { Admission::Queued } else { Admission::Expiring };
+        // Without a response, no client would retry a write that is dropped.
+        let is_unanswered = matches!(acks, Acks::None | Acks::Unreported);
+        let admission = if is_unanswered { Admission::Queued } else { Admission::Expiring };
         let options = ProposeOptions { routing, admission, ..ProposeOptions::applied_by(deadline) };
         let proposed = self.propose_batch(location, &name.topic, batch, options, semantics);
         let name = name.clone();

@@ -23,7 +23,7 @@ const CONGESTION_MS: u64 = 5_000;
 pub enum Admission {
     /// The command overtakes the writes that are held: settlements, commits and cleanup.
     Immediate,
-    /// The command is held behind earlier writes.
+    /// The command is held behind earlier writes, even beyond its deadline.
     Queued,
     /// Like `Queued`, and the write is dropped once it cannot finish before its deadline.
     Expiring,

@@ -26,14 +26,15 @@ pub(super) struct ProposalHandle {
 
 impl ProposalFuture {
     /// Returns the error for a proposal whose deadline has passed. A proposal that has not left
-    /// this node is canceled, so it will never be applied.
+    /// this node is canceled, so it will never be applied, unless it is
+    /// [queued](super::Admission::Queued) for an overloaded shard.
     pub fn timeout_error(self) -> Error {
         let ProposalHandle { router, pipeline, id, mut response } = match self.0 {
             Ok(handle) => handle,
             Err(error) => return error,
         };
         let error = router.no_leader(pipeline.shard);
-        pipeline.update(|window| window.cancel(id, error));
+        pipeline.update(|window| window.time_out(id, error));
         let error = response.try_recv().ok().and_then(Result::err);
         error.unwrap_or_else(|| router.outcome_unknown(pipeline.shard))
     }

@@ -143,8 +143,14 @@ impl Window {
         proposal.slot = Some(self.writes.start(proposal.request.bytes()));
     }
 
-    /// Fails the held writes that can no longer finish in time.
+    /// Fails the held writes that can no longer finish in time, or gives them more if they never
+    /// expire.
     pub(super) fn drop_late(&mut self, now: Instant) {
+        for options in self.held.iter_mut().map(|it| &mut it.request.options) {
+            if options.admission == Admission::Queued {
+                options.deadline = options.deadline.max(now + WRITE_TIME_MAX);
+            }
+        }
         let finish = now + self.write_time();
         let is_late = |it: &Proposal| {
             let options = &it.request.options;
@@ -269,6 +275,14 @@ impl Window {
         self.close_round();
         for proposal in std::mem::take(&mut self.sent).into_values() {
             self.resolve(proposal, Err(unknown.clone()));
+        }
+    }
+
+    /// Like [`Self::cancel`], but keeps a held write that never expires.
+    pub(super) fn time_out(&mut self, id: u64, error: Error) {
+        let held = self.held.binary_search_by_key(&id, |it| it.id).map(|at| &self.held[at]);
+        if !held.is_ok_and(|it| it.request.options.admission == Admission::Queued) {
+            self.cancel(id, error);
         }
     }
 

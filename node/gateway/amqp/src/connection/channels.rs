@@ -285,6 +285,11 @@ impl Channels {
         }
     }
 
+    /// Returns the bytes that the channels have yet to process.
+    pub(super) fn backlog(&self) -> Arc<Gauge> {
+        Arc::clone(&self.conn.backlog)
+    }
+
     /// Sends all batched commands to their channel tasks.
     pub(super) async fn flush(&mut self) {
         for channel in self.dirty.drain(..) {

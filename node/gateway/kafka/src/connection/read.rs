@@ -5,15 +5,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::FutureExt as _;
 use kafka_protocol::messages::ApiKey;
 use kontiki_broker::access::Traffic;
 use kontiki_broker::memory::{Memory, Purpose, Share};
 use kontiki_broker::{Kind, Session};
-use tokio::io::{AsyncReadExt as _, BufReader, ReadHalf};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, ReadHalf};
 use tokio::sync::Notify;
+use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::backlog::SocketBacklog;
+use super::backlog::{SocketBacklog, WAIT_MIN};
 use super::state::ConnectionState;
 use super::{CloseReason, InFlightRequest, Socket};
 use crate::api::{ApiEntry, RequestContext};
@@ -128,10 +130,13 @@ impl RequestReader {
     }
 
     async fn read(&mut self, paused: Duration) -> Result<Option<InFlightRequest>, CloseReason> {
+        // If the pause has left no request waiting, the client has waited for its response.
+        let was_empty =
+            paused >= WAIT_MIN && unconstrained(self.reader.fill_buf()).now_or_never().is_none();
         let ready_at = Instant::now();
         let Some(size) = self.read_size().await? else { return Ok(None) };
         let now = Instant::now();
-        self.backlog.on_request(paused, now - ready_at, now);
+        self.backlog.on_request(paused, was_empty || now - ready_at >= WAIT_MIN, now);
         if self.caller.expects_token() {
             check_size(size, UNAUTHENTICATED_BYTES_MAX, "SASL")?;
             let (token, _share) = self.read_body(&[], size, Purpose::Small).await?;

@@ -116,7 +116,11 @@ fn broker_request(
     produce::Request {
         // `acks=1` also needs the offsets. `acks=0` needs the outcome too: later requests must see
         // its records, and a failure must close the connection.
-        acks: if plan.acks == -1 { Acks::InSync } else { Acks::Quorum },
+        acks: match plan.acks {
+            -1 => Acks::InSync,
+            0 => Acks::Unreported,
+            _ => Acks::Quorum,
+        },
         timeout: Duration::from_millis(timeout_ms.into()),
         routing: if has_leader_hints { call.session.routing() } else { Routing::Forward },
         partitions,

@@ -198,6 +198,8 @@ async fn a_settlement_overtakes_held_writes_and_only_late_expiring_ones_are_drop
     window.complete(1, Ok(Bytes::new()));
     window.drop_late(Instant::now());
     assert_eq!(callers[2].try_recv().unwrap(), Err(Error::expired(ShardId(1))));
+    window.time_out(3, Error::leader_timeout("shard 1"));
+    assert!(window.held[0].request.options.deadline >= Instant::now() + WRITE_TIME_MAX);
     assert!(window.is_congested() && !window.can_release());
 
     // After a refusal, the held writes still follow the refused one.
