@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use crate::clocks::POLL_INTERVAL;
 
 /// The number of round trips from which a link's state is computed.
-const SAMPLES_MAX: usize = 10;
+const SAMPLES_MAX: usize = 20;
 /// The number of round trips on a connection before its shortest one counts.
 const SAMPLES_MIN: usize = 4;
-/// Limits the weight of one round trip in the mean.
-const DELAY_MAX: Duration = Duration::from_secs(1);
+/// A link's delay ignores this many of the longest round trips, which single pauses may cause.
+const OUTLIERS: usize = 2;
 
 /// The state of the link from this node to a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub struct LinkState {
     pub silence: Duration,
     /// The shortest recent round trip; `None` unless the link has been up for several polls.
     pub round_trip: Option<Duration>,
-    /// The mean recent round trip, which includes queueing and retransmissions.
+    /// A long recent round trip, which includes queueing and retransmissions.
     pub delay: Duration,
     /// Whether the last connection was closed instead of timing out, as when the peer exits.
     pub is_closed: bool,
@@ -62,17 +62,16 @@ impl Contact {
 
     pub(super) fn state(&self, node: NodeId) -> LinkState {
         let silence = self.responded_at.elapsed();
-        let shortest = self.round_trips.iter().take(self.polls).min().copied();
-        let samples = || self.round_trips.iter().map(|time| DELAY_MAX.min(*time));
-        // The longest round trip is left out, so that one pause does not make a link slow.
-        let sum = samples().sum::<Duration>() - samples().max().unwrap_or_default();
-        let mean = sum / (self.round_trips.len().max(2) - 1) as u32;
-        let overdue = silence.saturating_sub(POLL_INTERVAL * 3 / 2).min(DELAY_MAX);
+        let shortest = self.round_trips.iter().take(self.polls.min(SAMPLES_MAX / 2)).min().copied();
+        let mut sorted = Vec::from_iter(self.round_trips.iter().copied());
+        sorted.sort_unstable();
+        let long = sorted.into_iter().nth_back(OUTLIERS).unwrap_or_default();
+        let overdue = silence.saturating_sub(POLL_INTERVAL * 3 / 2);
         LinkState {
             node,
             silence,
             round_trip: shortest.filter(|_| self.polls >= SAMPLES_MIN),
-            delay: mean.max(overdue),
+            delay: long.max(overdue),
             is_closed: self.is_closed,
         }
     }
@@ -90,11 +89,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn retransmissions_raise_the_delay_but_one_pause_does_not() {
+    async fn retransmissions_raise_the_delay_but_single_pauses_do_not() {
         assert_eq!(measure(&[]), (None, 0));
         assert_eq!(measure(&[2, 2, 2]), (None, 2));
-        assert_eq!(measure(&[2, 2, 9_000, 2]), (Some(2), 2));
-        assert_eq!(measure(&[2, 202, 2, 602, 202]), (Some(2), 102));
+        assert_eq!(measure(&[2, 900, 2, 9_000]), (Some(2), 2));
+        assert_eq!(measure(&[2, 202, 2, 602, 202]), (Some(2), 202));
     }
 
     #[tokio::test(start_paused = true)]

@@ -166,9 +166,9 @@ impl Scenario {
             | Self::SlowLeader
             | Self::SlowDisks => INTERVAL_MS_MIN,
             // Long enough for a leadership to return, if the link were taken for repaired.
-            Self::CutLink | Self::OneWayLink | Self::LossyLeader => 20_000,
+            Self::CutLink | Self::OneWayLink => 20_000,
             Self::LeaderStall | Self::FollowerStall | Self::LongStall => 20_000,
-            Self::LeaderWithLearner | Self::LostNode => 25_000,
+            Self::LeaderWithLearner | Self::LostNode | Self::LossyLeader => 25_000,
         }
     }
 }

@@ -28,7 +28,9 @@ const INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// A link is full, not faulty, if entries wait for it although it carries this many bytes a second.
 const FULL_LINK_RATE: f64 = 128_000.0;
 /// The time for which a full link still shows in the measured delays.
-const FULL_LINK_TTL: Duration = Duration::from_secs(12);
+const FULL_LINK_TTL: Duration = Duration::from_secs(25);
+/// The time over which that rate is averaged, so that one large entry does not reach it.
+const RATE_SECONDS: f64 = 8.0;
 /// The interval at which an idle node with a slow disk tests whether the disk has recovered.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -180,8 +182,8 @@ impl Cluster {
         let (raft, is_slow) = (&self.0.raft, history.demotion.slowness().is_some());
         let bytes = raft.delayed_bytes();
         let sent = bytes - std::mem::replace(&mut history.delayed_bytes, bytes);
-        history.delayed_rate += (sent as f64 - history.delayed_rate * elapsed.as_secs_f64())
-            / FULL_LINK_TTL.as_secs_f64();
+        history.delayed_rate +=
+            (sent as f64 - history.delayed_rate * elapsed.as_secs_f64()) / RATE_SECONDS;
         if history.delayed_rate >= FULL_LINK_RATE {
             history.full_link_at = Some(Instant::now());
         }

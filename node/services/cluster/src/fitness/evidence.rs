@@ -11,9 +11,10 @@ pub(super) const REPORT_TTL_MS: u64 = 10_000;
 const SILENCE_MAX_MS: u64 = 3_000;
 /// When a node fails, its last responses to two others are at most this far apart.
 const POLL_MARGIN_MS: u64 = 1_500;
-/// A delay is slow if it exceeds this multiple of the usual one by [`SLOW_MARGIN_MS`].
-const SLOW_FACTOR: u64 = 3;
-const SLOW_MARGIN_MS: u64 = 50;
+/// A disk is slow beyond this multiple of the usual delay plus this margin in milliseconds.
+const SLOW_DISK: (u64, u64) = (3, 50);
+/// The same for a network. TCP retransmits a segment after 200 ms at the earliest.
+const SLOW_NETWORK: (u64, u64) = (2, 100);
 
 /// The measurements from which a node judges itself.
 pub(super) struct Evidence<'a> {
@@ -34,8 +35,8 @@ fn is_silent(link: &Link) -> bool {
     link.silence_ms >= SILENCE_MAX_MS
 }
 
-fn is_slow(delay_ms: u64, usual_ms: u64) -> bool {
-    delay_ms > usual_ms.saturating_mul(SLOW_FACTOR).saturating_add(SLOW_MARGIN_MS)
+fn is_slow(delay_ms: u64, usual_ms: u64, (factor, margin_ms): (u64, u64)) -> bool {
+    delay_ms > usual_ms.saturating_mul(factor).saturating_add(margin_ms)
 }
 
 impl Evidence<'_> {
@@ -94,13 +95,13 @@ impl Evidence<'_> {
         let (node, age_ms, report) = peer;
         let Some(link) = link_to(report, target) else { return false };
         let margin_ms = POLL_MARGIN_MS + 2 * self.round_trip_max_ms;
-        // Loss raises the mean round trip above the shortest one, and distance does not.
+        // Loss raises the delay above the shortest round trip, and distance does not.
         let usual_ms = link_to(self.own, node).map(|it| it.delay_ms).max(link.round_trip_ms);
         link.round_trip_ms.is_some()
             && link.silence_ms + age_ms + margin_ms < outage_ms
             && !is_silent(link)
             // All links of a lossy node fail in turn, which must not demote its peers in turn.
-            && !is_slow(link.delay_ms, usual_ms.unwrap_or(0))
+            && !is_slow(link.delay_ms, usual_ms.unwrap_or(0), SLOW_NETWORK)
             && self.reported_silence_ms(target, node).is_none()
     }
 
@@ -122,7 +123,7 @@ impl Evidence<'_> {
     pub(super) fn slow_disk(&self, cpu_ms: u64, was_slow: bool) -> Option<Slowness> {
         // An earlier release reports no links, and no syncs either.
         let sync_ms = |report: &Fitness| report.links.first().map(|_| report.sync_ms);
-        let slowness = self.compare(sync_ms, cpu_ms, was_slow)?;
+        let slowness = self.compare(sync_ms, SLOW_DISK, 2 * cpu_ms, was_slow)?;
         Some(Slowness { disk: true, ..slowness })
     }
 
@@ -134,13 +135,14 @@ impl Evidence<'_> {
             let delay_ms = delays.get((self.members.len() / 2).checked_sub(1)?)?;
             Some(self.round_trip_max_ms.max(*delay_ms))
         };
-        self.compare(majority_ms, cpu_ms, was_slow)
+        self.compare(majority_ms, SLOW_NETWORK, cpu_ms, was_slow)
     }
 
     /// Returns the slowness if a majority of the nodes measure a much shorter delay than this one.
     fn compare(
         &self,
         measure: impl Fn(&Fitness) -> Option<u64>,
+        limit: (u64, u64),
         cpu_ms: u64,
         was_slow: bool,
     ) -> Option<Slowness> {
@@ -148,8 +150,8 @@ impl Evidence<'_> {
         others.sort_unstable();
         let (delay_ms, usual_ms) = (measure(self.own)?, *others.get(self.members.len() / 2)?);
         // A lack of CPU time lengthens all waits. A slow node must improve clearly to recover.
-        let weighted_ms = delay_ms.saturating_sub(2 * cpu_ms) * if was_slow { 3 } else { 2 } / 2;
-        is_slow(weighted_ms, usual_ms).then(|| Slowness {
+        let weighted_ms = delay_ms.saturating_sub(cpu_ms) * if was_slow { 3 } else { 2 } / 2;
+        is_slow(weighted_ms, usual_ms, limit).then(|| Slowness {
             delay_ms,
             usual_ms,
             ..Slowness::default()

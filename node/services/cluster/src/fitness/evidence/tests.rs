@@ -107,8 +107,8 @@ fn the_peers_of_a_lossy_or_nearly_isolated_node_stay_fit() {
 #[test]
 fn a_cut_link_to_a_distant_node_is_noticed() {
     let mut nodes = Nodes::new(3);
-    nodes.delay(2, 3, 80);
-    nodes.link(3, 2).round_trip_ms = Some(80);
+    nodes.delay(2, 3, 110);
+    nodes.link(3, 2).round_trip_ms = Some(110);
     nodes.cut(1, 2);
     assert_eq!(nodes.cuts(), [vec![2], vec![1], vec![]]);
 }
