@@ -120,7 +120,10 @@ impl Node {
         let (output, here) = tokio::select! {
             biased;
             read = tokio::time::timeout_at(deadline, read) => read.map_err(timed_out)??,
-            error = self.polls_interrupted(), if !wait.is_zero() => return Err(error),
+            error = self.polls_interrupted(), if !wait.is_zero() => return Err(match retries {
+                Retries::Safe => error,
+                Retries::Unsafe => self.router.outcome_unknown(shard),
+            }),
         };
         let ReadOutput { response, payloads } = output;
         let payloads = if here { Ok(payloads) } else { self.charge_payloads(&response, payloads) };

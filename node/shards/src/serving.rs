@@ -43,7 +43,7 @@ impl ServingState {
             Self::Isolated => (Code::NO_QUORUM, "is cut off from the other nodes"),
             Self::Removed => (Code::NOT_READY, "has been removed from the cluster"),
         };
-        let detail = format!("this node {reason}; the request was not applied: use another node");
+        let detail = format!("this node {reason}: use another node");
         Some(Error::new(Kind::Unavailable, code, detail))
     }
 }

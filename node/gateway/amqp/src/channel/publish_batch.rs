@@ -253,9 +253,10 @@ impl StoreRound {
         if self.confirms
             && error.is_retryable()
             && !error.code.is_state_machine_code()
-            && let Err(reason) = self.host.session().check_serving()
+            && self.host.session().check_serving().is_err()
         {
-            return PublishOutcome::Failed(reason.into());
+            let text = "this node is stopping or cut off, and the message may have been stored";
+            return PublishOutcome::Failed(AmqpError::new(AmqpError::CONNECTION_FORCED, text));
         }
         let is_retried = match error.kind {
             Kind::NotFound if error.code == Code::RETURNED => return PublishOutcome::Returned,
