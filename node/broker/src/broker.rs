@@ -361,7 +361,7 @@ impl Broker {
         self.cluster.is_removed()
     }
 
-    /// Makes a removed node send its clients elsewhere, or ends that. Returns whether it is a change.
+    /// Records whether this node is removed. Returns whether that is a change.
     pub fn set_removed(&self, is_removed: bool) -> bool {
         self.node().set_removed(is_removed)
     }

@@ -6,7 +6,8 @@
 //! state in its own crate: it observes changes through [`QueueEvents`], and serves reads through
 //! [`ReadHandler`].
 //!
-//! * `node`: startup and shutdown; `serving`: sending clients elsewhere; `commands`: proposing commands
+//! * `node`: startup and shutdown; `serving`: sending clients elsewhere
+//! * `commands`: proposing commands
 //! * [`wire`]: read requests between nodes; `read`: sending them; [`leader_read`]: serving them
 //! * `route`: ordered delivery to a shard's leader, across leader changes
 //! * `serve`: handlers for the proposals and reads of other nodes

@@ -306,7 +306,8 @@ impl Node {
     /// Reserves memory for a client's write, to be held until the response is sent.
     ///
     /// # Errors
-    /// Throttled: `broker.produce.in_flight_bytes_max` is reached. Unavailable: the node is isolated.
+    /// Throttled: `broker.produce.in_flight_bytes_max` is reached.
+    /// Unavailable: the node is isolated.
     pub fn reserve_write(&self, bytes: usize) -> Result<Share, Error> {
         if self.is_isolated() {
             self.check_serving()?;
