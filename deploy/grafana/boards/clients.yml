@@ -79,7 +79,7 @@ panels:
     runbook: limits
   - title: Client memory usage
     unit: percentunit
-    about: Share of each node's client memory limit in use. Producers are throttled above 50%.
+    about: Share of each node's client memory limit in use. Producers may use up to 50%, and connections 75%.
     queries:
       "{{instance}}": 'kontiki_broker_client_memory_bytes{@} / kontiki_broker_client_memory_limit_bytes{@}'
     red: 0.5

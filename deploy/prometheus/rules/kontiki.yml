@@ -293,7 +293,7 @@ groups:
           summary: Clients are repeatedly failing authentication or authorization
           runbook_url: docs/runbooks/denied-access.md
 
-      # Producers are rejected above 50% of the client memory limit, new connections above 75%.
+      # Producers may use up to 50% of the client memory limit, and connections 75%.
       - alert: KontikiClientMemoryShort
         expr: rate(kontiki_broker_client_memory_refused_total[5m]) > 0
         for: 10m

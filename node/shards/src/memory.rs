@@ -42,8 +42,8 @@ pub enum Purpose {
     Write,
     /// Other large requests, and replies; may use a little more than writes.
     Request,
-    /// New connections and streams, which are lasting; admitted until three quarters of the budget
-    /// are in use.
+    /// New connections and streams, which are lasting; may use three quarters of the budget. They
+    /// are admitted while producers are blocked.
     Open,
     /// Records read for consumers. These may use the node's whole memory budget for clients.
     Read,
@@ -63,8 +63,8 @@ impl Purpose {
         let rest = limit.saturating_sub(lasting).max(limit / 4);
         match self {
             Self::Write => (limit / 2).min(rest / 4 * 3),
-            Self::Request => (limit / 4 * 3).min(rest / 8 * 7),
-            Self::Open => (limit / 4 * 3).saturating_sub(lasting),
+            Self::Request => (limit / 4 * 3).min(rest / 16 * 13),
+            Self::Open => (limit / 4 * 3).min((limit - limit / 32).saturating_sub(lasting)),
             Self::Read => limit.saturating_sub(lasting),
             Self::Small => usize::MAX,
         }
@@ -226,7 +226,9 @@ impl Memory {
             true => (self.brief.load(Ordering::SeqCst), before),
             false => (before, self.lasting.load(Ordering::SeqCst)),
         };
-        let fits = brief.saturating_add(bytes) <= purpose.limit_within(self.limit(), lasting);
+        let limit = self.limit();
+        let fits = brief.saturating_add(bytes) <= purpose.limit_within(limit, lasting)
+            && (purpose != Purpose::Open || lasting.saturating_add(bytes) <= limit / 4 * 3);
         if !fits {
             counter.fetch_sub(bytes, Ordering::SeqCst);
         }

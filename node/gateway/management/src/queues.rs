@@ -132,8 +132,7 @@ pub(crate) async fn put(host: &VirtualHost, name: &str, body: &Value) -> Result 
     if name.is_empty() {
         return Err(ApiError::bad_request("queue name must not be empty"));
     }
-    // If the queue stays locked, the declaration reports that.
-    let _ = host.await_unlocked(name).await;
+    host.try_unlock(name).await;
     let existed = host.inspect_queue(name).is_ok();
     let mut arguments = fields::object(body, "arguments")?;
     // Some RabbitMQ versions export the default queue type as `undefined`.

@@ -174,7 +174,7 @@ pub(crate) async fn delete(call: &RequestContext, path: &[&str]) -> Result<()> {
         ["queues", host, name] => {
             let host = call.host(host)?;
             host.inspect_queue(name)?;
-            host.await_unlocked(name).await?;
+            host.try_unlock(name).await;
             host.delete_queue(name, call.query_flag("if-unused"), call.query_flag("if-empty"))
                 .await?;
         }

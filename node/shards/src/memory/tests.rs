@@ -16,9 +16,9 @@ async fn producers_are_rejected_first_and_readers_last() {
     let memory = memory();
     let write = memory.try_reserve(500, Purpose::Write).expect("writes may use half");
     assert!(memory.try_reserve(1, Purpose::Write).is_none());
-    let open = memory.try_reserve(250, Purpose::Open).expect("connections may use three quarters");
+    let open = [250, 219].map(|bytes| memory.try_reserve(bytes, Purpose::Open).expect("room"));
     assert!(memory.try_reserve(1, Purpose::Open).is_none());
-    let read = memory.try_reserve(250, Purpose::Read).expect("reads may use all");
+    let read = memory.try_reserve(31, Purpose::Read).expect("reads may use all");
     assert!(memory.try_reserve(1, Purpose::Read).is_none());
     assert_eq!(memory.used(), 1_000);
     // `force_reserve` succeeds even above the limit, because it counts memory that is already
@@ -39,8 +39,8 @@ async fn idle_clients_leave_memory_for_writes_and_reads_within_the_budget() {
     assert!(!memory.is_under_pressure() && memory.shortage().is_some());
     let write = memory.try_reserve(186, Purpose::Write).unwrap();
     assert!(memory.try_reserve(1, Purpose::Write).is_none());
-    let request = memory.try_reserve(30, Purpose::Request).unwrap();
-    let read = memory.try_reserve(34, Purpose::Read).unwrap();
+    let request = memory.try_reserve(9, Purpose::Request).unwrap();
+    let read = memory.try_reserve(55, Purpose::Read).unwrap();
     assert!(memory.try_reserve(1, Purpose::Read).is_none());
     assert_eq!(memory.used(), LIMIT);
     drop((write, request, read));

@@ -1,11 +1,12 @@
 //! Dispatches channel methods to their handlers.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use amq_protocol::protocol::basic::{AMQPMethod as Basic, Ack, Nack, Reject};
 use amq_protocol::protocol::{AMQPClass, access, channel, confirm, exchange, queue};
 use kontiki_broker::queues::Action;
-use tokio::time::sleep_until;
+use tokio::time::{sleep, sleep_until};
 
 use super::settler::requeue;
 use super::unacked::ClientAck;
@@ -13,6 +14,9 @@ use super::{Channel, precondition_failed};
 use crate::catalog_retry::CatalogRetry;
 use crate::topology::AmqpError;
 use crate::wire::encode::method;
+
+/// A declaration gives up its turn after this time, because it probably waits for a failed shard.
+const TURN_DURATION_MAX: Duration = Duration::from_secs(3);
 
 /// Result of a method handler: the response, or `None` if there is none to send (`nowait`).
 pub(super) type MethodResult = Result<Option<AMQPClass>, AmqpError>;
@@ -55,13 +59,15 @@ fn is_declaration(method: &AMQPClass) -> bool {
 }
 
 /// Whether a method may be repeated although it may have taken effect. An exclusive consumer would
-/// be excluded by its first attempt.
+/// be excluded by its first attempt, and a queue with a generated name would stay unless exclusive.
 fn is_idempotent(method: &AMQPClass) -> bool {
     use {exchange::AMQPMethod as Exchange, queue::AMQPMethod as Queue};
     matches!(method, AMQPClass::Basic(Basic::Consume(consume)) if !consume.exclusive)
+        || matches!(method, AMQPClass::Queue(Queue::Declare(it))
+            if it.passive || it.exclusive || !it.queue.as_str().is_empty())
         || matches!(
             method,
-            AMQPClass::Queue(Queue::Declare(_) | Queue::Bind(_))
+            AMQPClass::Queue(Queue::Bind(_))
                 | AMQPClass::Exchange(Exchange::Declare(_) | Exchange::Bind(_))
         )
 }
@@ -69,24 +75,34 @@ fn is_idempotent(method: &AMQPClass) -> bool {
 impl Channel {
     /// Executes a method, and again once a stale catalog or a lost owner no longer prevents it.
     pub(super) async fn handle_with_retries(&mut self, method: AMQPClass) -> Result<(), AmqpError> {
-        let mut retry = if is_idempotent(&method) {
-            CatalogRetry::idempotent()
-        } else {
-            CatalogRetry::default()
-        };
+        let mut retry = CatalogRetry::default();
         loop {
             let host = self.conn.host();
             let turn = match is_declaration(&method) {
                 true => Some(self.renew_leases_during(host.session().declaration_turn()).await?),
                 false => None,
             };
-            let Err(error) = self.handle_method(method.clone()).await else { return Ok(()) };
-            drop(turn);
+            let expiry = async move {
+                if let Some(turn) = turn {
+                    sleep(TURN_DURATION_MAX).await;
+                    drop(turn);
+                }
+                std::future::pending().await
+            };
+            let handled: Result<(), AmqpError> = tokio::select! {
+                biased;
+                handled = self.handle_method(method.clone()) => handled,
+                never = expiry => never,
+            };
+            let Err(error) = handled else { return Ok(()) };
             let unlocked = match &error.locked_queue {
                 Some(queue) => self.renew_leases_during(host.await_unlocked(queue)).await?,
                 None => Err(error),
             };
-            if let Err(error) = unlocked {
+            let Err(error) = unlocked else { continue };
+            if is_idempotent(&method) {
+                self.renew_leases_during(retry.wait_idempotent(&host, error)).await??;
+            } else {
                 self.renew_leases_during(retry.wait(host.session(), error)).await??;
             }
         }

@@ -13,9 +13,22 @@ use super::{AmqpError, VirtualHost};
 const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest wait for a closing owner, which may be one of thousands on an overloaded node.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(300);
+/// The longest wait of a management request, which occupies one of few permits meanwhile.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(2);
 const BACKOFF: Backoff = Backoff::from_millis(10, 500);
 
 impl VirtualHost {
+    /// Waits briefly for the queue `name` to be unlocked. The caller's next lookup reports a lock.
+    #[boxed]
+    pub async fn try_unlock(&self, name: &str) {
+        let _ = tokio::time::timeout(BRIEF_TIMEOUT, self.await_unlocked(name)).await;
+    }
+
+    /// Whether this handle belongs to a connection that has ended.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.owner.as_ref().is_some_and(|owner| owner.registration.is_closing())
+    }
+
     /// Waits until the queue `name` is not locked by the connection that owns it now, if any.
     ///
     /// # Errors
@@ -31,7 +44,7 @@ impl VirtualHost {
             if state == OwnerState::Unknown {
                 state = self.session.owner_state(*node, id).await;
             }
-            if self.owner.as_ref().is_some_and(|own| own.registration.is_closing()) {
+            if self.is_closing() {
                 let reason = format!("connection ended while it waited for queue '{name}'");
                 return Err(AmqpError::new(AmqpError::CONNECTION_FORCED, reason));
             }

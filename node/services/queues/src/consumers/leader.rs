@@ -13,7 +13,7 @@ use kontiki_state::queue::{
     ConsumerChange, ConsumerRow, ConsumerSummary, Detach, DetachCause, QueueSettings, read as rows,
 };
 use kontiki_storage::id::PartitionId;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::change::{detached_error, submit};
 use crate::cleanup;
@@ -28,6 +28,8 @@ use crate::waiter::Identity;
 /// The longest wait for the consumers that exclude a new one to send a heartbeat or be detached.
 const DOUBT_TIMEOUT: Duration = Duration::from_secs(10);
 const DOUBT_BACKOFF: Backoff = Backoff::from_millis(10, 100);
+/// The longest time by which other declarations delay the response to a queue's last consumer.
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the key of the polling consumer with this id. It is even, and not 0.
 #[must_use]
@@ -246,8 +248,8 @@ async fn detach(
     let change = ConsumerChange::Detach(Detach { keys, cause, release, unseen_from });
     let (released, is_closed) = queue.submit(change).await?;
     queue.tracker.wake();
-    if is_closed {
-        let _turn = queues.node.declaration_turn().await;
+    // If there is no turn soon, the liveness rounds delete the queue.
+    if is_closed && let Ok(_turn) = timeout(TURN_TIMEOUT, queues.node.declaration_turn()).await {
         Box::pin(queues.delete_unused(queue.id, DeleteReason::LastConsumerLeft.text())).await;
     }
     Ok(released)
