@@ -23,10 +23,18 @@ LINK_MBIT, RATE_SHARE_MIN = 10, 0.7
 STORM_CLIENTS, STORM_CORES = 4000, 0.15
 # The clients that write through another node once the leadership has moved.
 THROUGH_OTHER_NODES = "librdkafka", "java", "pika-elsewhere"
+# After it reconnects, a default worker waits for the name of its exclusive control queue, and then
+# for a second in which other workers may respond.
+CELERY_CONTROL = Kind(
+    "celery-control",
+    "celery",
+    "amqp",
+    {"worker_enable_remote_control": False, "flags": ["--without-mingle"]},
+)
 
 
 def restart(options: Options) -> Trial:
-    trial = Trial(options)
+    trial = Trial(options, [CELERY_CONTROL])
     with trial.during(nullcontext()):
         for turn, node in enumerate([trial.victim, trial.other, trial.witness], 1):
             trial.system.running.pop(node).stop()
@@ -46,7 +54,7 @@ def kill(options: Options) -> Trial:
         yield
         trial.system.start_node(trial.victim)
 
-    trial = Trial(options)
+    trial = Trial(options, [CELERY_CONTROL])
     with trial.during(killed()):
         trial.hold()
     trial.require_pauses(5)
@@ -56,7 +64,7 @@ def kill(options: Options) -> Trial:
 
 def partition(options: Options, is_apart: bool = True, is_one_way: bool = False) -> Trial:
     """Cuts the victim off from the metadata's leader or, if it is that leader, from both peers."""
-    trial = Trial(options, is_apart=is_apart)
+    trial = Trial(options, [CELERY_CONTROL], is_apart=is_apart)
     nodes = [trial.other] if is_apart else [trial.other, trial.witness]
     peers = f"{{ {', '.join(map(host, nodes))} }}"
     incoming = "" if is_one_way else f"ip saddr {peers}"
@@ -145,15 +153,18 @@ def storm(options: Options) -> Trial:
     crowd = trial.bursts[0]
     with trial.during(limited_cpu(trial.system.running[trial.victim].process.pid, STORM_CORES)):
         with suppress(Failure):
-            wait_until(lambda: len(answered()) == STORM_CLIENTS, timeout_s=300, pause_s=1)
+            wait_until(
+                lambda: len(answered()) == STORM_CLIENTS, timeout_s=5 * trial.seconds, pause_s=1
+            )
         waiting = STORM_CLIENTS - len(answered())
         trial.hold()
-    times, lost = crowd.first("connected").values(), len(crowd.events("disconnected"))
+    times = [it for it in crowd.first("connected").values() if it < trial.repaired]
+    lost = len(crowd.events("disconnected"))
     last_s = max(times, default=trial.start) - trial.start
     print(f"  {len(times)} clients were consuming after {last_s:.0f} s; {lost} were disconnected")
     trial.show(crowd, "disconnected", 1)
     trial.require(not lost, f"{lost} of {STORM_CLIENTS} clients were disconnected")
-    trial.require(not waiting, f"{waiting} clients had no response after 300 s", is_timed=True)
+    trial.require(not waiting, f"{waiting} clients had no response in time", is_timed=True)
     for it in trial.clients:
         trial.require(not it.events("disconnected"), f"{it.name} was disconnected")
     return trial

@@ -46,7 +46,8 @@ class Trial:
         self.victim, self.other = (first, leader) if is_apart else (leader, first)
         print(f"  node {self.victim} serves the clients, and node {leader} leads the metadata")
         chosen = [it for it in CLIENTS if it.name in options.clients]
-        chosen += [it for it in controls if it.name.removesuffix("-control") in options.clients]
+        if not options.untimed:
+            chosen += [it for it in controls if it.program in options.clients]
         kinds = [it for it in (*chosen, burst) if it and it.protocol in system.protocols]
         system.create({it.name: it.protocol for it in kinds}, self.victim)
         self.clients = [self.start_client(it) for it in kinds if it is not burst]
@@ -159,12 +160,13 @@ class Trial:
             self.require(len(changes) <= LEADER_CHANGES_MAX, miss, is_timed=True)
 
     def require_pauses(self, limit_s: float) -> None:
-        """Judges each client, or instead its control, in which its own timer is shorter."""
+        """A consumer whose pause is due to its own timers is judged through its control."""
         names = {it.name for it in self.clients}
         for it in self.clients:
             pause_s, at = max(self.pauses(it))
             is_recovered = not at < self.start + limit_s < self.repaired < at + pause_s
             self.require(is_recovered, f"{it.name}: no progress during the fault")
-            if f"{it.name}-control" not in names:
-                miss = f"{it.name}: a pause of {pause_s:.1f} s; the limit is {limit_s} s"
-                self.require(pause_s <= limit_s, miss, is_timed=True)
+            if f"{it.name}-control" in names:
+                pause_s = self.pauses(it)[0][0]
+            miss = f"{it.name}: a pause of {pause_s:.1f} s; the limit is {limit_s} s"
+            self.require(pause_s <= limit_s, miss, is_timed=True)
