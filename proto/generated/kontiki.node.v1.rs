@@ -846,7 +846,7 @@ pub mod fitness {
         /// The shortest recent round trip; absent unless the link has been up for several polls.
         #[prost(uint64, optional, tag = "3")]
         pub round_trip_ms: ::core::option::Option<u64>,
-        /// The mean recent round trip, which includes queueing and retransmissions.
+        /// A long recent round trip, which includes queueing and retransmissions.
         #[prost(uint64, tag = "4")]
         pub delay_ms: u64,
         /// Whether the last connection was closed instead of timing out, as when the peer exits.

@@ -145,8 +145,7 @@ impl Broker {
         start.fit_round_trip();
         let (engine, random) = (start.engine, start.random);
         let identity = Identity::open(engine.as_ref(), start.spec.node, || random()).await?;
-        let seed = random()[..8].try_into().expect("the slice has 8 bytes");
-        let events = Events::new(u64::from_be_bytes(seed));
+        let events = Events::new((u128::from_be_bytes(random()) >> 64) as u64);
         let free_bytes_append_min = start.raft.free_bytes_append_min;
         let (node, committer) = Node::start(kontiki_shards::Start {
             node: start.spec.node,

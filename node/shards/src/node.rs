@@ -155,7 +155,7 @@ impl Node {
             queues: Arc::clone(&start.queues),
         };
         let kontiki_raft::Options { erasure_deadline_ms, copy_bytes_per_second, .. } = start.raft;
-        let raft_metrics = kontiki_raft::Metrics::default();
+        let (raft_metrics, supervisor) = (kontiki_raft::Metrics::default(), Supervisor::default());
         let (raft, committer) = RaftNode::start(kontiki_raft::RaftNodeConfig {
             node,
             options: start.raft,
@@ -169,7 +169,6 @@ impl Node {
             probe: start.probe,
             metrics: raft_metrics.clone(),
         })?;
-        let supervisor = Supervisor::default();
         let routing = route::Start {
             raft: raft.clone(),
             catalog: Arc::clone(&catalog),
@@ -178,8 +177,7 @@ impl Node {
             options: options.route.clone(),
             random: (start.random)(),
         };
-        let memory = Memory::new(options.memory.clone());
-        let reads_waiting = Gauge::default();
+        let (memory, reads_waiting) = (Memory::new(options.memory.clone()), Gauge::default());
         let started = Self {
             id: node,
             payloads: raft.payloads(),

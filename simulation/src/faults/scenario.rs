@@ -362,8 +362,8 @@ impl ActiveScenario {
                 (!has_installed).then_some("the replica was rebuilt without a snapshot")
             }
             Scenario::LeaderWithLearner => (!self.is_isolated).then_some("no learner caught up"),
-            // Verified elsewhere: a disk stall and an unfit or lost node at their end, and unreadable
-            // payloads by waiting for their repair.
+            // Verified elsewhere: a disk stall and an unfit or lost node at their end, and
+            // unreadable payloads by waiting for their repair.
             Scenario::LostNode
             | Scenario::LeaderStall
             | Scenario::FollowerStall
@@ -425,15 +425,7 @@ fn inject(
             cluster.nodes[&node].set_stalled(true);
             vec![node]
         }
-        Scenario::LongStall => {
-            cluster.nodes[&follower].set_stalled(true);
-            // Transfer leadership, so that the stalled follower must write a vote to disk.
-            // That write blocks openraft's core task.
-            let transfer =
-                AdminCommand::Transfer { shard: SHARD, to: other, through: Some(leader) };
-            cluster.operator.command(transfer);
-            vec![follower]
-        }
+        Scenario::LongStall => stall_vote(cluster, leader, follower, other),
         Scenario::UnreadableLeader => {
             let faults = cluster.nodes[&leader].disk().faults();
             for location in faults.payload_locations() {
@@ -481,6 +473,14 @@ fn inject(
         Scenario::LeaderWithLearner => vec![leader, kill(cluster, followers[2])],
         Scenario::LostNode => vec![kill(cluster, if follower < other { leader } else { follower })],
     }
+}
+
+/// Stalls a follower's disk and transfers the leadership, so that the follower must store a vote.
+/// That write blocks openraft's core task.
+fn stall_vote(cluster: &mut Cluster, leader: u32, follower: u32, to: u32) -> Vec<u32> {
+    cluster.nodes[&follower].set_stalled(true);
+    cluster.operator.command(AdminCommand::Transfer { shard: SHARD, to, through: Some(leader) });
+    vec![follower]
 }
 
 fn block(cluster: &mut Cluster, node: u32, scope: Scope, number: usize) -> Vec<u32> {

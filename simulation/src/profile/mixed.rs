@@ -80,9 +80,11 @@ impl Feature {
     /// Whether the feature can run in a profile, and in its scenario if it has one.
     fn suits_profile(&self, profile: Profile, scenario: Option<Scenario>) -> bool {
         if self.clients.contains(&Workload::PartitionMover) {
-            // These scenarios need all data on the shard that they impair.
-            use Scenario::{LeaderWithLearner, SlowRebuild, UnreadableLeader};
-            return !matches!(scenario, Some(LeaderWithLearner | SlowRebuild | UnreadableLeader));
+            // Three scenarios need all data on the shard that they impair. Unlike a real one, the
+            // simulated lossy link keeps its bandwidth, so moves would make it a full link.
+            use Scenario::{LeaderWithLearner, LossyLeader, SlowRebuild, UnreadableLeader};
+            let unsuited = [LeaderWithLearner, SlowRebuild, UnreadableLeader, LossyLeader];
+            return scenario.is_none_or(|it| !unsuited.contains(&it));
         }
         // A scenario's time limits assume that no shard is starting. A backup is restored into a
         // cluster with the initial number of shards.

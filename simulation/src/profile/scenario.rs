@@ -69,12 +69,7 @@ impl SeedParams {
                 self.keepalive_ms = DEFAULT_KEEPALIVE_MS;
             }
             Scenario::SlowLeader | Scenario::LossyLeader | Scenario::SlowDisks => {
-                // With shorter timeouts, an election would replace the leader.
-                (self.raft, self.keepalive_ms) = (defaults, DEFAULT_KEEPALIVE_MS);
-                self.sync_ms = self.sync_ms.min(10);
-                if scenario == Scenario::SlowDisks {
-                    self.cluster.leader_keep_ms = 600_000;
-                }
+                self.tolerate_slowness(scenario);
             }
             Scenario::LeaderStall
             | Scenario::FollowerStall
@@ -83,6 +78,15 @@ impl SeedParams {
             | Scenario::MinorityLeader => {}
         }
         self
+    }
+
+    /// Uses the default timeouts, because with shorter ones an election would replace the leader.
+    fn tolerate_slowness(&mut self, scenario: Scenario) {
+        (self.raft, self.keepalive_ms) = (kontiki_raft::Options::default(), DEFAULT_KEEPALIVE_MS);
+        self.sync_ms = self.sync_ms.min(10);
+        if scenario == Scenario::SlowDisks {
+            self.cluster.leader_keep_ms = 600_000;
+        }
     }
 
     /// Adds two nodes without a replica of the data shard.

@@ -29,8 +29,8 @@ const INTERVAL_MAX: Duration = Duration::from_millis(500);
 const FULL_LINK_RATE: f64 = 128_000.0;
 /// The time for which a full link still shows in the measured delays.
 const FULL_LINK_TTL: Duration = Duration::from_secs(25);
-/// The time over which that rate is averaged, so that one large entry does not reach it.
-const RATE_SECONDS: f64 = 8.0;
+/// The time for which it must carry that rate, so that one large entry does not count.
+const FULL_LINK_MIN: Duration = Duration::from_secs(1);
 /// The interval at which an idle node with a slow disk tests whether the disk has recovered.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -38,7 +38,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     Fit,
-    /// Its disk or network is much slower than that of most nodes. At most a minority has this rank.
+    /// Its disk or network is much slower than that of most nodes. Only a minority has this rank.
     Slow,
     /// It has no working link to this number of nodes that the others reach.
     PartlyConnected(usize),
@@ -73,8 +73,8 @@ struct History {
     cut_nodes: Vec<u32>,
     isolation: Duration,
     delayed_bytes: u64,
-    /// The moving average of the bytes per second that have waited for a link.
-    delayed_rate: f64,
+    /// The time for which the links have been full.
+    full_link: Duration,
     full_link_at: Option<Instant>,
 }
 
@@ -182,19 +182,20 @@ impl Cluster {
         let (raft, is_slow) = (&self.0.raft, history.demotion.slowness().is_some());
         let bytes = raft.delayed_bytes();
         let sent = bytes - std::mem::replace(&mut history.delayed_bytes, bytes);
-        history.delayed_rate +=
-            (sent as f64 - history.delayed_rate * elapsed.as_secs_f64()) / RATE_SECONDS;
-        if history.delayed_rate >= FULL_LINK_RATE {
-            history.full_link_at = Some(Instant::now());
-        }
+        let is_busy = sent as f64 >= FULL_LINK_RATE * elapsed.as_secs_f64();
+        history.full_link = if is_busy { history.full_link + elapsed } else { Duration::ZERO };
         // Delays from the node's own load would follow the leaderships to the next node.
         let cpu_ms = millis(raft.scheduling_delay());
+        let network = evidence.slow_network(cpu_ms, is_slow);
+        if network.is_some() && history.full_link >= FULL_LINK_MIN {
+            history.full_link_at = Some(Instant::now());
+        }
         let is_full = history.full_link_at.is_some_and(|at| at.elapsed() < FULL_LINK_TTL);
         let disk = evidence.slow_disk(cpu_ms, is_slow);
         if disk.is_some() && raft.last_syncs().1 >= PROBE_INTERVAL {
             raft.probe_disk();
         }
-        let measured = disk.or_else(|| evidence.slow_network(cpu_ms, is_slow).filter(|_| !is_full));
+        let measured = disk.or(network.filter(|_| !is_full));
         let hold = Duration::from_millis(self.0.options.leader_return_ms);
         history.demotion.record(measured, elapsed, hold, raft.time_ms());
     }

@@ -53,12 +53,7 @@ pub(super) async fn run(
     writer: &mut Writer,
 ) -> Result<HandshakeResult, Termination> {
     let Gateway { broker, options, listener, registry, .. } = gateway;
-    if client_step(input.protocol_header()).await?? != *PROTOCOL_HEADER {
-        writer.write_all(PROTOCOL_HEADER).await?;
-        return Err(Termination::Lost(
-            "unsupported protocol header, expected AMQP 0-9-1".to_owned(),
-        ));
-    }
+    check_header(input, writer).await?;
     let offered = login::mechanisms(options, peer);
     send(writer, &start(options, &offered)).await?;
     let Method::StartOk(start) = read_method(input).await? else {
@@ -118,6 +113,15 @@ pub(super) async fn run(
         }
     };
     Ok(HandshakeResult { host, info, expires_at_s: identity.expires_s })
+}
+
+/// Reads the protocol header. A client of another protocol is told which one is supported.
+async fn check_header(input: &mut Input, writer: &mut Writer) -> Result<(), Termination> {
+    if client_step(input.protocol_header()).await?? == *PROTOCOL_HEADER {
+        return Ok(());
+    }
+    writer.write_all(PROTOCOL_HEADER).await?;
+    Err(Termination::Lost("unsupported protocol header, expected AMQP 0-9-1".to_owned()))
 }
 
 /// Returns the connection's name, or else that of the client library.

@@ -9,7 +9,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use kontiki_state::catalog::NodeState;
 
-use super::{ProblemKind, Resource};
+use super::ProblemKind::{Isolated, LeaseTooShort, LinkDown, SlowNode};
+use super::Resource;
 use crate::Cluster;
 use crate::describe::ShardDescription;
 
@@ -64,11 +65,10 @@ impl HealthMetrics {
     }
 
     fn encode_fitness(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
-        let help = "1 if this node cannot do its work, by health problem: slow_node, link_down, isolated or \
-                    lease_too_short";
+        let help = "1 if this node cannot do its work, by health problem: slow_node, link_down, \
+                    isolated or lease_too_short";
         let mut family = encoder.encode_descriptor("node_unfit", help, None, MetricType::Gauge)?;
         let description = self.0.latest();
-        use ProblemKind::{Isolated, LeaseTooShort, LinkDown, SlowNode};
         for kind in [SlowNode, LinkDown, Isolated, LeaseTooShort] {
             let mut problems = description.problems.iter();
             let has =
