@@ -262,7 +262,7 @@ async fn shutdown_completes_started_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn a_disconnect_ends_the_task() {
-    let Fixture { requests, responses, task, started, completions, stop } =
+    let Fixture { requests, responses, task, started, completions, stop, .. } =
         fixture(HIGH_LIMITS, 16);
     drop(responses);
     task.await.expect("no panic");

@@ -97,11 +97,14 @@ impl Evidence<'_> {
         let margin_ms = POLL_MARGIN_MS + 2 * self.round_trip_max_ms;
         // Loss raises the delay above the shortest round trip, and distance does not.
         let usual_ms = link_to(self.own, node).map(|it| it.delay_ms).max(link.round_trip_ms);
+        let report = self.peers.get(&target).filter(|(age_ms, _)| *age_ms < 3 * REPORT_TTL_MS);
+        let slowness = report.and_then(|(_, it)| it.slowness).filter(|it| !it.disk);
+        let delay_ms = link.delay_ms.max(slowness.map_or(0, |it| it.delay_ms));
         link.round_trip_ms.is_some()
             && link.silence_ms + age_ms + margin_ms < outage_ms
             && !is_silent(link)
             // All links of a lossy node fail in turn, which must not demote its peers in turn.
-            && !is_slow(link.delay_ms, usual_ms.unwrap_or(0), SLOW_NETWORK)
+            && !is_slow(delay_ms, usual_ms.unwrap_or(0), SLOW_NETWORK)
             && self.reported_silence_ms(target, node).is_none()
     }
 

@@ -97,6 +97,10 @@ fn the_peers_of_a_lossy_or_nearly_isolated_node_stay_fit() {
     nodes.cut(1, 2);
     nodes.delay(1, 3, 300);
     assert!(nodes.seen_by(2).cut_nodes().is_empty());
+    // Its other link may look good for a while.
+    nodes.delay(1, 3, 1);
+    nodes.report(1).slowness = Some(Slowness { delay_ms: 300, ..Slowness::default() });
+    assert!(nodes.seen_by(2).cut_nodes().is_empty());
 
     let mut nodes = Nodes::new(5);
     (3..=5).for_each(|other| nodes.cut(1, other));
