@@ -47,7 +47,7 @@ async fn only_acks_all_needs_the_third_replica() {
     let follower = follower.broker.node().id.0;
     cluster.stall(follower);
     let error = Box::pin(write(leader, Acks::InSync)).await.unwrap_err();
-    assert_eq!(error.code, Code::TOO_FEW_IN_SYNC, "{error}");
+    assert_eq!(error.code, Code::NO_QUORUM, "{error}");
 
     cluster.cut(follower);
     write_until(leader, Some(Kind::Unavailable)).await;
