@@ -51,7 +51,8 @@ fn growth_runs_under_every_fault_profile() {
 
 #[test]
 fn swarm_reaches_every_scenario() {
-    let all_params = (0..130).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
+    let seeds = 0..10 * Scenario::ALL.len() as u64;
+    let all_params = seeds.map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
     let names: std::collections::BTreeSet<_> =
         all_params.filter_map(|params| params.scenario).map(Scenario::name).collect();
     assert_eq!(names, (0..100).map(|seed| Scenario::for_seed(seed).name()).collect());
