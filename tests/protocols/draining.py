@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pika
+from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 from harness import ServerCluster, listens, wait_until
 from pika.adapters.blocking_connection import BlockingChannel
@@ -99,11 +100,12 @@ def a_node_without_a_quorum_names_no_leader() -> None:
     cluster.kill(2)
 
     def has_no_leader() -> bool:
-        found = admin.list_topics("records", TIMEOUT_S)
+        found = admin.list_topics("records", 5)
         leaders = {it.leader for it in found.topics["records"].partitions.values()}
         return leaders == {-1} and found.controller_id == -1 and len(found.brokers) == 3
 
-    wait_until(has_no_leader, "metadata without leaders")
+    # librdkafka keeps a request on the broker that it has chosen, even on the killed one.
+    wait_until(has_no_leader, "metadata without leaders", retry_on=(KafkaException,))
     assert not is_isolated(1) and len(open_ports(1)) == len(FOR_APPLICATIONS)
 
 
