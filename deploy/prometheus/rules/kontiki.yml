@@ -83,15 +83,6 @@ groups:
             {{ if lt $value 0.0 }}has no metrics in Prometheus{{ else }}is running but not ready{{ end }}
           runbook_url: docs/runbooks/node-not-ready.md
 
-      # The cluster has moved work away from the node, so no other alert may fire.
-      - alert: KontikiNodeUnfit
-        expr: kontiki_node_unfit == 1
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: 'Node {{ or $labels.pod $labels.instance }} cannot do its work: {{ $labels.problem }}'
-          runbook_url: docs/runbooks/unfit-node.md
-
       # An election takes one or two seconds. A node that has just started may report no shards yet.
       - alert: KontikiShardsWithoutLeader
         expr: |
@@ -213,7 +204,7 @@ groups:
           runbook_url: docs/runbooks/disk-space.md
 
       # Replication to a quorum normally takes a few milliseconds. The alert names a node only if
-      # its disk is stalled.
+      # it is overloaded or unfit, or its disk is stalled.
       - alert: KontikiWritesSlow
         expr: |
           histogram_quantile(0.99,
@@ -221,12 +212,14 @@ groups:
           ) > 0.25
             or kontiki_raft_disk_stalled == 1
             or kontiki_node_overloaded == 1
+            or kontiki_node_unfit == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: >-
             {{ with or $labels.pod $labels.instance }}{{ if $labels.resource -}}
-            Node {{ . }} is overloaded: {{ $labels.resource }}{{ else -}}
+            Node {{ . }} is overloaded: {{ $labels.resource }}{{ else if $labels.problem -}}
+            Node {{ . }} cannot do its work: {{ $labels.problem }}{{ else -}}
             The disk of node {{ . }} is stalled{{ end }}{{ else -}}
             p99 write latency is {{ $value | humanizeDuration }}{{ end }}
           runbook_url: docs/runbooks/slow-writes.md

@@ -197,12 +197,12 @@ tests:
       - {series: 'kontiki_node_unfit{instance="b", problem="link_down"}', values: 0x10 1x10}
     alert_rule_test:
       - eval_time: 15m
-        alertname: KontikiNodeUnfit
+        alertname: KontikiWritesSlow
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, problem: slow_node}
             exp_annotations:
               summary: 'Node a cannot do its work: slow_node'
-              runbook_url: docs/runbooks/unfit-node.md
+              runbook_url: docs/runbooks/slow-writes.md
 
   - interval: 1m
     input_series:
