@@ -40,7 +40,13 @@ impl Fault for LateFollowers {
         let phase_ms = (cluster.now() - self.from) % (late_ms + PUNCTUAL_MS);
         if phase_ms == 0 {
             let (scope, direction) = (Scope::All, Direction::Inbound);
-            cluster.block(Blackhole { node: self.node, scope, direction }, number);
+            // A node that is late alone gives up its leaderships, so a run that allows no election
+            // delays all nodes.
+            let others = cluster.members().filter(|it| *it != self.node);
+            let others = Vec::from_iter(others.filter(|_| cluster.params.keeps_leaders));
+            for node in others.into_iter().chain([self.node]) {
+                cluster.block(Blackhole { node, scope, direction }, number);
+            }
         } else if phase_ms == late_ms {
             cluster.heal_links(number);
         }
