@@ -4,6 +4,9 @@
 /// The only reasons for which a change may break a working program.
 const REASONS: [&str; 2] = ["Wrong result: ", "Security hole: "];
 
+/// The headers of the tables in a release's section that do not list incompatible changes.
+const OTHER_TABLES: [&str; 2] = ["| level |", "| symptom |"];
+
 /// Returns a line for each metric in `docs/reference/metrics.md`, with its type, and for each alert
 /// in a Prometheus rule file.
 #[must_use]
@@ -16,15 +19,16 @@ pub fn monitoring_names(metrics: &str, rules: &str) -> Vec<String> {
     metrics.chain(alerts.map(|name| format!("alert {name}"))).collect()
 }
 
-/// Returns the rows under the page's heading "Incompatible changes" that have no accepted reason.
+/// Returns the incompatible changes in the page's sections "From RELEASE" that lack a valid reason.
 /// The changes in `exempt`, one per line, were released before a reason was required.
 ///
 /// # Panics
-/// If the page lacks the heading.
+/// If the page has no such section.
 #[must_use]
 pub fn unjustified_changes<'a>(page: &'a str, exempt: &str) -> Vec<&'a str> {
-    let (_, section) = page.split_once("### Incompatible changes\n").expect("the heading exists");
-    let lines = section.lines().take_while(|line| !line.starts_with("## "));
+    let (_, sections) = page.split_once("\n## From ").expect("the heading exists");
+    let is_other = |block: &str| OTHER_TABLES.iter().any(|header| block.starts_with(header));
+    let lines = sections.split("\n\n").filter(|block| !is_other(block)).flat_map(str::lines);
     let rows = lines.filter(|line| line.starts_with('|') && !line.starts_with("|---"));
     rows.filter(|row| {
         let mut cells = row.split('|').skip(1).map(str::trim);
@@ -60,7 +64,8 @@ mod tests {
     #[test]
     fn a_new_change_needs_an_accepted_reason() {
         let count = |row: &str| {
-            let page = format!("### Incompatible changes\n| change | action |\n|---|---|\n{row}");
+            let levels = "\n## From 2\n\n| level | enables |\n|---|---|\n| 3 | More. |";
+            let page = format!("{levels}\n\n## From 1\n\n| change | action |\n|---|---|\n{row}");
             unjustified_changes(&page, "An [old] one.").len()
         };
         assert_eq!(count("| An [old](a.md) one. | Act. |"), 0);
