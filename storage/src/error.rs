@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kontiki_platform::DAMAGED_FILE_SYSTEM;
 use rustix::io::Errno;
 
 use crate::id::{SegmentId, ShardId};
@@ -11,7 +12,7 @@ use crate::payload::PayloadLocation;
 /// process. The last four come from SCSI, NVMe and NFS.
 pub const UNREADABLE_ERRNOS: [Errno; 8] = [
     Errno::IO,
-    Errno::UCLEAN,
+    DAMAGED_FILE_SYSTEM,
     Errno::BADMSG,
     Errno::NOENT,
     Errno::NXIO,
@@ -172,7 +173,7 @@ mod tests {
 
     #[test]
     fn device_errors_count_as_corruption_and_process_errors_do_not() {
-        for errno in [Errno::IO, Errno::UCLEAN, Errno::BADMSG, Errno::NOENT] {
+        for errno in [Errno::IO, DAMAGED_FILE_SYSTEM, Errno::BADMSG, Errno::NOENT] {
             let error = Error::unreadable("a file", errno.into());
             assert!(error.is_corrupt() && error.is_unreadable(), "{error}");
         }

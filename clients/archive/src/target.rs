@@ -259,10 +259,7 @@ impl Target {
     /// Makes all writes durable. A no-op for object stores, where a completed write is durable.
     pub(crate) async fn sync(&self) -> Result<(), Error> {
         let Some(directory) = self.directory.clone() else { return Ok(()) };
-        let sync = move || {
-            let open = std::fs::File::open(&directory);
-            open.and_then(|directory| rustix::fs::syncfs(&directory).map_err(std::io::Error::from))
-        };
+        let sync = move || kontiki_platform::sync_tree(&directory);
         let synced = tokio::task::spawn_blocking(sync).await.map_err(std::io::Error::other);
         let failed = |error| Error::Target(format!("failed to sync {}: {error}", self.location));
         synced.and_then(|synced| synced).map_err(failed)

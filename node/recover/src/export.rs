@@ -8,7 +8,6 @@ use kontiki_state::catalog::backup::export_row;
 use kontiki_storage::engine::Row;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key;
-use rustix::rand::{GetRandomFlags, getrandom};
 
 use crate::directory::Directories;
 use crate::repair::ClusterState;
@@ -20,9 +19,7 @@ pub(crate) async fn export(
     cluster: &ClusterState,
     target: &Target,
 ) -> Result<CreatedBackup, Error> {
-    let mut backup_id = [0_u8; 16];
-    getrandom(&mut backup_id[..], GetRandomFlags::empty())
-        .map_err(|errno| kontiki_storage::Error::io("generating the backup id", errno.into()))?;
+    let backup_id: [u8; 16] = kontiki_encryption::random();
     let shards = 0..=cluster.shard_count();
     // A shard can reach a level before this copy of the catalog has.
     let states = shards.clone().filter_map(|shard| cluster.state(ShardId(shard)));

@@ -18,7 +18,7 @@ pub async fn run() {
         let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
         if schedule.is_due(used) {
             // Fails only during runtime shutdown.
-            let _ = tokio::task::spawn_blocking(trim).await;
+            let _ = tokio::task::spawn_blocking(kontiki_platform::trim_heap).await;
         }
     }
 }
@@ -41,16 +41,6 @@ impl Schedule {
         is_due
     }
 }
-
-#[cfg(target_env = "gnu")]
-#[expect(unsafe_code, reason = "malloc_trim has no safe wrapper")]
-fn trim() {
-    // SAFETY: `malloc_trim` is thread-safe, and releases only pages that hold no allocation.
-    unsafe { libc::malloc_trim(0) };
-}
-
-#[cfg(not(target_env = "gnu"))]
-fn trim() {}
 
 #[cfg(test)]
 mod tests {

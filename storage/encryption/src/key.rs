@@ -62,7 +62,8 @@ pub fn replace_random(fill: fn(&mut [u8]) -> bool) {
 
 /// Returns bytes from the operating system's generator. It keeps no state in the process, which a
 /// snapshot of a virtual machine could repeat.
-pub(crate) fn random<const N: usize>() -> [u8; N] {
+#[must_use]
+pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     #[cfg(feature = "testing")]
     if REPLACEMENT.get().is_some_and(|fill| fill(&mut bytes)) {

@@ -18,7 +18,7 @@ mod stream;
 
 #[cfg(feature = "testing")]
 pub use self::key::replace_random;
-pub use self::key::{Key, KeyId, Purpose};
+pub use self::key::{Key, KeyId, Purpose, random};
 pub use self::key_file::{KeyFile, KeyFileError};
 pub use self::payload::PayloadCipher;
 pub use self::stream::StreamCipher;

@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 
 use kontiki_storage::Error;
 use kontiki_storage::space::{DiskSpace, SpaceCache};
-use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
 /// Name of the reserve file in the engine's directory.
@@ -107,8 +106,7 @@ impl Reserve {
             if bytes <= before {
                 return file.set_len(bytes);
             }
-            let allocated = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes);
-            allocated.or_else(|errno| {
+            kontiki_platform::allocate(&file, bytes).or_else(|errno| {
                 file.set_len(before)?;
                 // Some file systems don't support preallocation.
                 if errno == Errno::OPNOTSUPP { Ok(()) } else { Err(errno.into()) }

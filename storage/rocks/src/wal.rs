@@ -3,14 +3,12 @@
 
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
-use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_storage::{Error, Family};
 use rocksdb::DB;
 use rocksdb::properties::CURRENT_SUPER_VERSION_NUMBER;
-use rustix::fs::Advice;
 
 use crate::error::convert;
 use crate::inventory::Inventory;
@@ -142,9 +140,7 @@ impl WalEnd {
 fn write_behind(log: &File, from: u64, length: u64) {
     let chunk = from - from % WRITEBACK_BYTES;
     if from + length >= chunk + WRITEBACK_BYTES {
-        // `DontNeed` makes the kernel start writing these pages to disk. It does not block or lose
-        // data.
-        let _ = rustix::fs::fadvise(log, chunk, NonZeroU64::new(WRITEBACK_BYTES), Advice::DontNeed);
+        kontiki_platform::evict(log, &(chunk..chunk + WRITEBACK_BYTES));
     }
 }
 

@@ -2,15 +2,14 @@
 
 use std::fs;
 use std::io::{self, IoSlice};
-use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kontiki_platform::{self as platform, CachedRead};
 use rustix::buffer::spare_capacity;
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, SeekFrom};
+use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
 use super::directory::segment_path;
@@ -82,7 +81,7 @@ impl FileSystem for OsDirectory {
     }
 
     fn sync(&self) -> Result<(), Errno> {
-        rustix::fs::fsync(&self.file)
+        platform::sync_directory(&self.file)
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
@@ -110,23 +109,12 @@ impl File for fs::File {
         Ok(bytes)
     }
 
-    #[expect(unsafe_code, reason = "with rustix, the buffer would have to be zeroed first")]
     fn read_cached(&self, length: usize, offset: u64) -> Option<Vec<u8>> {
-        let mut bytes = Vec::<u8>::with_capacity(length);
-        let buffer = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: length };
-        let at = offset.try_into().ok()?;
-        // SAFETY: the file is open, and `buffer` describes memory that the vector owns.
-        let count = unsafe { libc::preadv2(self.as_raw_fd(), &buffer, 1, at, libc::RWF_NOWAIT) };
-        if usize::try_from(count) == Ok(length) {
-            // SAFETY: the kernel has initialized that many bytes.
-            unsafe { bytes.set_len(length) };
-            return Some(bytes);
+        match platform::read_cached(self, length, offset) {
+            CachedRead::Hit(bytes) => Some(bytes),
+            CachedRead::Miss => None,
+            CachedRead::InMemory => self.read(length, offset).ok(),
         }
-        let is_in_memory = count < 0
-            && io::Error::last_os_error().raw_os_error() == Some(libc::EOPNOTSUPP)
-            // Only files of tmpfs have seals. Unlike `statfs`, this never contacts an NFS server.
-            && rustix::fs::fcntl_get_seals(self).is_ok();
-        is_in_memory.then(|| self.read(length, offset).ok())?
     }
 
     fn write(&self, mut buffers: &mut [IoSlice<'_>], mut offset: u64) -> Result<(), Errno> {
@@ -146,7 +134,7 @@ impl File for fs::File {
     }
 
     fn allocate(&self, length: u64) -> Result<(), Errno> {
-        match rustix::fs::fallocate(self, FallocateFlags::empty(), 0, length) {
+        match platform::allocate(self, length) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
             Err(Errno::INTR) => self.allocate(length),
             done => done,
@@ -158,8 +146,7 @@ impl File for fs::File {
     }
 
     fn sync(&self) -> Result<(), Errno> {
-        // An interrupted call may have consumed a write error, so a retry could report success.
-        rustix::fs::fdatasync(self)
+        platform::sync_data(self)
     }
 
     fn status(&self) -> io::Result<Status> {
@@ -167,24 +154,11 @@ impl File for fs::File {
     }
 
     fn written_end(&self, length: u64) -> Result<u64, Errno> {
-        let mut end = 0;
-        loop {
-            let data = match rustix::fs::seek(self, SeekFrom::Data(end)) {
-                Ok(data) => data,
-                Err(Errno::NXIO) => return Ok(end),
-                Err(Errno::INVAL | Errno::OPNOTSUPP) => return Ok(length),
-                Err(errno) => return Err(errno),
-            };
-            end = rustix::fs::seek(self, SeekFrom::Hole(data))?;
-            if end >= length {
-                return Ok(length);
-            }
-        }
+        platform::written_end(self, length)
     }
 
     fn evict(&self, range: &Range<u64>) {
-        let length = NonZeroU64::new(range.end - range.start);
-        let _ = rustix::fs::fadvise(self, range.start, length, Advice::DontNeed);
+        platform::evict(self, range);
     }
 }
 

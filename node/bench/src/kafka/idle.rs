@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::Context as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::v1;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
@@ -46,8 +45,7 @@ pub(super) async fn groups(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
 
 /// Measures idle connections, all to the same node.
 pub(super) async fn connections(bench: &Bench<'_>) -> anyhow::Result<Report> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    kontiki_platform::raise_open_files();
     let (addresses, count) = (bench.cluster.kafka_addresses(), bench.params.idle);
     let before = bench.cluster.cost().rss_bytes;
     let opened =

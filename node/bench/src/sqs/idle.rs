@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -17,10 +16,7 @@ use crate::report::Report;
 const WAIT: Duration = Duration::from_secs(20);
 
 pub async fn run(args: &BenchArgs, cluster: &Cluster, polls: u32) -> anyhow::Result<[Report; 2]> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    // Raise the open file limit. If that fails and the limit is too low, connecting reports the
-    // error.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    kontiki_platform::raise_open_files();
     let watch = async |name: String, time: Duration| {
         let before = cluster.cost();
         sleep(time).await;

@@ -1,8 +1,7 @@
 //! The default of `--bootstrap`: port 9640, plus the other nodes of a running `kontiki dev`.
 //!
-//! `kontiki dev` announces its base port and node count in the name of an abstract Unix socket,
-//! which disappears with the process. Scanning ports instead could send credentials to an unrelated
-//! service.
+//! `kontiki dev` announces its base port and node count in the name of a Unix socket. Scanning
+//! ports instead could send credentials to an unrelated service.
 
 use std::io;
 
@@ -16,7 +15,7 @@ pub const BLOCK: u16 = 10;
 pub const NODES_MAX: u16 = 9;
 
 fn socket_name(base_port: u16, nodes: u16) -> String {
-    format!("\0kontiki-dev-{base_port}-{nodes}")
+    format!("kontiki-dev-{base_port}-{nodes}")
 }
 
 /// Lets other `kontiki` commands discover this `kontiki dev` cluster, for as long as the Tokio
@@ -25,7 +24,9 @@ fn socket_name(base_port: u16, nodes: u16) -> String {
 /// # Errors
 /// The socket cannot be bound.
 pub fn announce(base_port: u16, nodes: u16) -> io::Result<()> {
-    let listener = UnixListener::bind(socket_name(base_port, nodes))?;
+    let listener = kontiki_platform::bind_named_socket(&socket_name(base_port, nodes))?;
+    listener.set_nonblocking(true)?;
+    let listener = UnixListener::from_std(listener)?;
     // Accept and immediately drop connections, so that the listen backlog never fills up.
     tokio::spawn(async move { while listener.accept().await.is_ok() {} });
     Ok(())
@@ -37,9 +38,11 @@ pub(super) async fn addresses(base_port: u16) -> Vec<String> {
     let uid = rustix::process::geteuid().as_raw();
     let mut nodes = 1;
     for count in 2..=NODES_MAX {
-        let stream = UnixStream::connect(socket_name(base_port, count)).await;
-        // Any user can bind an abstract Unix socket, so trust it only if its process belongs to the
-        // current user.
+        let Ok(address) = kontiki_platform::named_socket(&socket_name(base_port, count)) else {
+            break;
+        };
+        let stream = UnixStream::connect_addr(&address.into()).await;
+        // Any user can bind the name, so trust it only if its process belongs to the current user.
         if stream.and_then(|stream| stream.peer_cred()).is_ok_and(|peer| peer.uid() == uid) {
             nodes = count;
             break;

@@ -105,7 +105,7 @@ async fn connect_secured(
 ) -> io::Result<Box<dyn Stream>> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
-    socket2::SockRef::from(&stream).set_tcp_user_timeout(ack_timeout)?;
+    kontiki_platform::set_ack_timeout(&stream, ack_timeout)?;
     let mut stream: Box<dyn Stream> = match tls {
         None => Box::new(stream),
         Some(tls) => Box::new(tls.connect(&host, stream).await?),

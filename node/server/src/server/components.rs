@@ -195,7 +195,7 @@ pub async fn broker(
         payloads: Arc::clone(&storage.payloads),
         dialer: Arc::new(PeerDialer::new(dial, security.default_guard(ListenerKind::Nodes))),
         clock: Arc::new(now_ms),
-        random: Arc::new(random),
+        random: Arc::new(kontiki_encryption::random),
         fatal: Arc::new(move |error| fatal(&error, &rocks)),
         probe: Arc::new(kontiki_raft::NoProbe),
         initial_members,
@@ -284,21 +284,6 @@ pub fn committer(
 fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
-}
-
-fn random() -> [u8; 16] {
-    let mut bytes = [0; 16];
-    let mut filled = 0;
-    while filled < bytes.len() {
-        let got =
-            rustix::rand::getrandom(&mut bytes[filled..], rustix::rand::GetRandomFlags::empty());
-        match got {
-            Ok(count) => filled += count,
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => panic!("getrandom failed: {error}"),
-        }
-    }
-    bytes
 }
 
 /// Logs a storage or Raft failure and exits the process, because continuing could violate
@@ -390,7 +375,7 @@ mod tests {
 
     #[test]
     fn random_bytes_differ_and_the_time_is_in_milliseconds() {
-        assert_ne!(random(), random());
+        assert_ne!(kontiki_encryption::random::<16>(), kontiki_encryption::random());
         // 2020 and 2100, in milliseconds.
         assert!((1_577_836_800_000..4_102_444_800_000).contains(&now_ms()), "{}", now_ms());
     }

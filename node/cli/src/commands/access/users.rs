@@ -7,7 +7,6 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::{Args, Subcommand};
 use kontiki_archive::users::all as all_users;
 use kontiki_client::{Admin, latest, v1};
-use rustix::rand::{GetRandomFlags, getrandom};
 use serde_json::{Value, json};
 
 use crate::commands::security::read_password;
@@ -153,12 +152,7 @@ impl PasswordArgs {
         if let Some(path) = &self.new_password_file {
             return Ok((read_password(path)?, false));
         }
-        let mut random = [0; 18];
-        let filled = getrandom(&mut random[..], GetRandomFlags::empty());
-        if filled != Ok(random.len()) {
-            return Err(CommandError::failed("failed to generate a password: getrandom failed"));
-        }
-        Ok((URL_SAFE_NO_PAD.encode(random), true))
+        Ok((URL_SAFE_NO_PAD.encode(kontiki_encryption::random::<18>()), true))
     }
 }
 
