@@ -1,8 +1,9 @@
-"""Checks the manual's length, and that the history of versions stays on the upgrade page."""
+"""Checks the manual's length and figures, and that version history stays on the upgrade page."""
 
 import re
 import sys
 
+import figures
 import pages
 from pages import ROOT
 
@@ -48,6 +49,7 @@ def main() -> int:
         "length of each guide": lengths,
         "ARCHITECTURE.md": excess("ARCHITECTURE.md", size, ARCHITECTURE_BYTES_MAX, "bytes"),
         "feature levels": mentions,
+        "the README's figures": figures.mismatches(),
     }
     return pages.summarize([pages.report(*check) for check in checks.items()])
 
