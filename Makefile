@@ -12,6 +12,9 @@ BUILD ?= dev
 BIN := $(CARGO_TARGET_DIR)/bin
 RELEASE := KONTIKI_BIN=$(CARGO_TARGET_DIR)/release/kontiki
 
+# The output directory of `make release`.
+DIST ?= $(CARGO_TARGET_DIR)/dist
+
 # The data directory and cluster size of `make run`.
 DATA ?= data
 NODES ?= 3
@@ -44,7 +47,25 @@ build: ## Compile the fully optimized binary
 
 .PHONY: package
 package: build ## Build a .deb package and a tarball
+	@scripts/prepare package
 	@$(RELEASE) scripts/package
+
+.PHONY: release
+release: build ## Build the files of a release for this machine in DIST
+	@scripts/prepare package
+	@$(RELEASE) scripts/release "$(DIST)"
+
+.PHONY: test-release
+test-release: ## Test the files in DIST, and the upgrade from the previous release; EARLIER=BINARY
+	@scripts/test-release "$(DIST)"
+
+.PHONY: check-tag
+check-tag: ## Check that TAG=vVERSION can be released
+	@scripts/publish check "$$TAG"
+
+.PHONY: publish
+publish: ## Publish the image, the chart and the release page; TAG=vVERSION DIST="DIRECTORY..."
+	@scripts/publish "$$TAG" $(DIST)
 
 .PHONY: image
 image: ## Build a container image (compiles inside a container)

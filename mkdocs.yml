@@ -164,6 +164,7 @@ nav:
           - reference/kurrentdb.md
           - reference/headers.md
       - Operations:
+          - reference/releases.md
           - reference/cluster.md
           - reference/kubernetes.md
           - reference/configuration.md

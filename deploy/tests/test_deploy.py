@@ -1,4 +1,4 @@
-"""The package, the unit and the compose file, without running them."""
+"""The unit and the compose file, without running them."""
 
 from __future__ import annotations
 
@@ -25,39 +25,6 @@ def run(*command: str | Path, **variables: str) -> str:
     )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout + done.stderr
-
-
-@pytest.fixture(scope="module")
-def packages(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
-    """Packed twice."""
-    folders = [tmp_path_factory.mktemp("package") for _ in range(2)]
-    for folder in folders:
-        run(ROOT / "scripts" / "package", folder)
-    return folders
-
-
-def test_the_same_program_is_packed_to_the_same_bytes(packages: list[Path]) -> None:
-    names = sorted(path.name for path in packages[0].iterdir())
-    assert [name.split(".", 3)[-1] for name in names] == ["tar.gz", "deb"]
-    for name in names:
-        assert (packages[0] / name).read_bytes() == (packages[1] / name).read_bytes()
-
-
-def test_the_package_has_what_a_machine_needs(packages: list[Path], tmp_path: Path) -> None:
-    (deb,) = packages[0].glob("*.deb")
-    run("dpkg-deb", "-R", deb, tmp_path)
-    assert "kontiki " in run(tmp_path / "usr/bin/kontiki", "version")
-    settings = tmp_path / "etc/kontiki/kontiki.toml"
-    check = ["config", "check", "--skip-files", "--config", str(settings)]
-    assert run(tmp_path / "usr/bin/kontiki", *check) == "valid\n"
-    for path in [
-        "usr/lib/systemd/system/kontiki.service",
-        "usr/share/bash-completion/completions/kontiki",
-        "usr/share/doc/kontiki/copyright",
-    ]:
-        assert (tmp_path / path).stat().st_size > 0
-    for script in ["postinst", "prerm", "postrm"]:
-        run("sh", "-n", tmp_path / "DEBIAN" / script)
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd-analyze is not installed")

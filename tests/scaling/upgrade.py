@@ -1,5 +1,7 @@
 """Kafka, AMQP and SQS clients during a rolling upgrade, its rollback, and the raise."""
 
+import re
+import subprocess
 from argparse import Namespace
 from collections.abc import Sequence
 from pathlib import Path
@@ -37,13 +39,25 @@ class MixedCluster(Cluster):
         progress(flows, 40)
 
 
+def version(binary: str) -> str:
+    return subprocess.check_output([binary, "version"], text=True)
+
+
+def newest_level(binary: str) -> int:
+    """A release that only fixes bugs has the same level as the one before it."""
+    [level] = re.findall(r"^feature levels \d+ to (\d+)$", version(binary), re.MULTILINE)
+    return int(level)
+
+
 def check_upgrade(directory: Path, options: Namespace) -> None:
     if not options.earlier:
         raise Skipped("needs --earlier, the binary of an earlier release")
     earlier = str(options.earlier.resolve())
+    require(version(earlier) != version(KONTIKI), "start", "both binaries have the same version")
     with MixedCluster(directory, earlier) as cluster:
         cluster.add_nodes(3)
         first_level, flows = cluster.level(), create_flows(cluster)
+        equal("start", "the level", first_level, newest_level(earlier))
         with running(flows):
             for step, binary in ("upgrade", KONTIKI), ("rollback", earlier), ("upgrade", KONTIKI):
                 for node in cluster.binaries:
@@ -53,7 +67,7 @@ def check_upgrade(directory: Path, options: Namespace) -> None:
                     equal(step, f"the level after node {node}", cluster.level(), first_level)
                 print(f"  finished the {step}")
             level = cluster.json("cluster raise-feature-level")["feature_level"]
-            require(level > first_level, "raise", f"both binaries have level {level}")
+            equal("raise", "the level", level, newest_level(KONTIKI))
             print(f"  raised the level from {first_level} to {level}")
             # Each node also starts from data of the new level.
             for node in cluster.binaries:
