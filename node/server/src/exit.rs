@@ -83,7 +83,7 @@ impl Exit {
             Self::Fault => {
                 "internal error (a bug); restart the node and report the bug with the log"
             }
-            Self::StopTimeout => "graceful shutdown timed out; no data is lost",
+            Self::StopTimeout => "graceful shutdown timed out; no acknowledged data is lost",
         }
     }
 }

@@ -37,6 +37,8 @@ use crate::validator::Validator;
 
 /// The longest time that shutdown waits for connections and streams to clean up.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
+/// The interval at which shutdown checks whether they have.
+const SHUTDOWN_CHECK: Duration = Duration::from_millis(5);
 
 /// The parameters of [`Node::start`].
 pub struct Start {
@@ -122,17 +124,15 @@ pub struct Node {
     pub(crate) serving: watch::Sender<ServingState>,
     pub(crate) isolated: Gauge,
     /// The number of existing [`ShutdownGuard`]s, each of which delays shutdown.
-    guards: watch::Sender<usize>,
+    guards: Arc<Budget>,
+    /// The number of those that are [write guards](Self::write_guard).
+    write_guards: Arc<Budget>,
 }
 
 /// Delays the node's shutdown so that its holder can clean up, for example release leased messages.
-/// Shutdown waits at most 2 s for it.
-pub struct ShutdownGuard(Arc<Node>);
-
-impl Drop for ShutdownGuard {
-    fn drop(&mut self) {
-        self.0.guards.send_modify(|open| *open -= 1);
-    }
+/// Shutdown waits at most 2 s for it, unless a [write guard](Node::write_guard) exists.
+pub struct ShutdownGuard {
+    _shares: [Option<Share>; 2],
 }
 
 impl Node {
@@ -206,7 +206,8 @@ impl Node {
             supervisor,
             serving: watch::Sender::new(ServingState::CatchingUp),
             isolated: Gauge::default(),
-            guards: watch::channel(0).0,
+            guards: Budget::new(usize::MAX),
+            write_guards: Budget::new(usize::MAX),
             options,
         };
         Ok((Arc::new(started), committer))
@@ -281,10 +282,16 @@ impl Node {
     /// Resolves when shutdown has started and all connections have cleaned up.
     pub(crate) async fn drained(&self) {
         self.stopped().await;
-        let mut open = self.guards.subscribe();
-        let ended = open.wait_for(|open| *open == 0);
-        if tokio::time::timeout(SHUTDOWN_GRACE, ended).await.is_err() {
-            tracing::debug!("timed out waiting for connections to clean up");
+        let mut deadline = Instant::now() + SHUTDOWN_GRACE;
+        while self.guards.used() > 0 {
+            // The lease ends without a quorum, such as when the whole cluster stops.
+            if self.write_guards.used() > 0 && self.catalog.is_current() {
+                deadline = Instant::now() + SHUTDOWN_GRACE;
+            } else if Instant::now() >= deadline {
+                tracing::debug!("timed out waiting for connections to clean up");
+                return;
+            }
+            tokio::time::sleep(SHUTDOWN_CHECK).await;
         }
     }
 
@@ -296,9 +303,15 @@ impl Node {
 
     /// Returns a guard that delays shutdown until its holder has cleaned up.
     #[must_use]
-    pub fn shutdown_guard(self: &Arc<Self>) -> ShutdownGuard {
-        self.guards.send_modify(|open| *open += 1);
-        ShutdownGuard(Arc::clone(self))
+    pub fn shutdown_guard(&self) -> ShutdownGuard {
+        ShutdownGuard { _shares: [self.guards.try_reserve(1), None] }
+    }
+
+    /// Returns a guard for writes that no client would repeat. It delays shutdown for as long as
+    /// the node has a quorum, so only the caller of [`shutdown`](Self::shutdown) limits the time.
+    #[must_use]
+    pub fn write_guard(&self) -> ShutdownGuard {
+        ShutdownGuard { _shares: [self.guards.try_reserve(1), self.write_guards.try_reserve(1)] }
     }
 
     /// Reserves memory for a client's write, to be held until the response is sent.

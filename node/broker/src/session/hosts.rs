@@ -76,6 +76,13 @@ impl Session {
         self.services.node.check_serving()
     }
 
+    /// Returns a guard that delays the node's shutdown while it stores writes that no client would
+    /// repeat.
+    #[must_use]
+    pub fn write_guard(&self) -> crate::ShutdownGuard {
+        self.services.node.write_guard()
+    }
+
     /// Waits a few seconds if the client's permissions are unknown, because the catalog lease has
     /// just expired. For protocols whose clients retry too briefly to outlast an election.
     pub async fn await_rights(&self) {

@@ -99,9 +99,11 @@ impl Channel {
         })
     }
 
-    /// Runs until the channel or its connection is closed.
-    pub(crate) async fn run(mut self: Box<Self>) {
+    /// Runs until the channel or its connection is closed. Returns the channel's number if the
+    /// client may still publish on it, with neither confirms nor transactions.
+    pub(crate) async fn run(mut self: Box<Self>) -> Option<u16> {
         let served = self.serve().await;
+        let is_unconfirmed = self.publishing.confirmed.is_none() && self.transaction.is_none();
         let is_forced = |fault: &Fault| fault.error.code == AmqpError::CONNECTION_FORCED;
         self.is_evicted |= served.as_ref().is_err_and(is_forced);
         let finished = Box::pin(self.drain()).await;
@@ -115,8 +117,9 @@ impl Channel {
             }
             (Err(fault), _) => self.fail(fault).await,
             (Ok(true), _) => self.send(&method!(Channel, channel::CloseOk {})),
-            (Ok(false), _) => {}
+            (Ok(false), _) => return is_unconfirmed.then_some(self.number),
         }
+        None
     }
 
     fn send(&self, method: &AMQPClass) {

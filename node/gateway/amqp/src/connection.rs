@@ -8,6 +8,7 @@ mod input;
 mod linger;
 mod login;
 mod reauth;
+mod stop;
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -129,7 +130,7 @@ async fn run(
     writer: &mut Writer,
 ) -> Termination {
     let HandshakeResult { host, info, expires_at_s } = opened;
-    let shutdown_guard = host.session().shutdown_guard();
+    let shutdown_guard = host.session().write_guard();
     let heartbeat = match info.heartbeat_s {
         0 => Duration::MAX,
         seconds => Duration::from_secs(seconds.into()),
@@ -156,6 +157,11 @@ async fn run(
     conn.ended_by.get_or_init(|| by);
     conn.host().begin_closing();
     let (mut state, closing) = (gateway.broker.watch_serving(), Arc::clone(&conn));
+    if let (Termination::ServerClose(fault), EndedBy::Node) = (&end, by)
+        && *state.borrow() == ServingState::Stopping
+    {
+        return Box::pin(stop::close(&conn, channels, input, fault, writing)).await;
+    }
     let drained = drain(channels, state.clone());
     let mut finish = Box::pin(async move {
         let finished = drained.await;
@@ -180,8 +186,12 @@ async fn run(
     if writing.is_terminated() || !matches!(timeout(CLOSE_TIMEOUT, writing).await, Ok(Ok(()))) {
         return Termination::Lost("client is not reading".to_owned());
     }
-    // `close-ok` tells the client that its messages are stored, so close with an error if any may
-    // have been lost.
+    check_stored(end, &conn, finished)
+}
+
+/// `close-ok` tells the client that its messages are stored, so this replaces it with an error if
+/// any may have been lost.
+fn check_stored(end: Termination, conn: &ConnectionContext, finished: bool) -> Termination {
     match (end, conn.registration.fault()) {
         (Termination::ClientClose, Some(fault)) => fault.into(),
         (Termination::ClientClose, None) if !finished => {
@@ -193,7 +203,7 @@ async fn run(
 
 /// Closes the channels, and returns whether they finished in time. An isolated node keeps the
 /// publishes that it has read, because a client without confirms does not repeat them.
-async fn drain(channels: Channels, mut state: watch::Receiver<ServingState>) -> bool {
+async fn drain(mut channels: Channels, mut state: watch::Receiver<ServingState>) -> bool {
     let backlog = channels.backlog();
     let expired = async {
         // A full link can take minutes to store the backlog.
@@ -206,7 +216,7 @@ async fn drain(channels: Channels, mut state: watch::Receiver<ServingState>) -> 
     };
     tokio::select! {
         biased;
-        () = channels.close() => true,
+        _ = channels.close() => true,
         () = expired => false,
     }
 }
@@ -312,6 +322,12 @@ async fn handle_connection_method(
     }
 }
 
+fn close_method(fault: &Fault) -> AMQPClass {
+    let (reply_code, reply_text) = (fault.error.code, short(&fault.error.text));
+    let (class_id, method_id) = fault.method;
+    method!(Connection, connection::Close { reply_code, reply_text, class_id, method_id })
+}
+
 async fn close_handshake(
     end: Termination,
     input: &mut Input,
@@ -327,13 +343,8 @@ async fn close_handshake(
                 input.discard();
             }
         }
-        Termination::ServerClose(Fault { error, method: (class_id, method_id) }) => {
-            let (reply_code, reply_text) = (error.code, short(&error.text));
-            let close = method!(
-                Connection,
-                connection::Close { reply_code, reply_text, class_id, method_id }
-            );
-            handshake::send(writer, &close).await?;
+        Termination::ServerClose(fault) => {
+            handshake::send(writer, &close_method(&fault)).await?;
             // Keep reading: closing a socket with unread bytes resets it, and the client loses the
             // close reason.
             loop {

@@ -11,12 +11,15 @@ mod read;
 pub(crate) mod state;
 mod write;
 
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream;
+use kontiki_broker::{Broker, ServingState};
 use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_gateway::pipeline::{
     self, PipelineHandler, PipelineLimits, RESPONSES_MAX, ResponseOrder,
@@ -25,6 +28,7 @@ use tokio::io::{self, AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, mpsc};
 
 use self::read::RequestReader;
+use self::state::ConnectionState;
 use crate::Gateway;
 use crate::api::ResponseFuture;
 use crate::frame::EncodedResponse;
@@ -34,6 +38,10 @@ use crate::login::Caller;
 const LINGER: Duration = Duration::from_secs(5);
 /// Grace period for in-flight requests after the node has begun to send its clients elsewhere.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The total time for which a stopping node waits for more bytes from a producer with `acks=0`.
+const READ_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The interval at which that time is measured.
+const READ_WAIT_STEP: Duration = Duration::from_millis(20);
 
 /// The byte stream of a client: an accepted connection, or a simulated one.
 pub trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -111,20 +119,26 @@ async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {
     };
     let revoked = caller.revoked();
     let requests = RequestReader::new(&gateway, reader, caller, Arc::clone(&client_closed));
+    let (broker, state) = (&gateway.broker, Arc::clone(&requests.state));
     let requests = stream::unfold(requests, async |mut requests| {
         let next = requests.next().await?;
         Some((next, requests))
     });
-    let stopped = async { CloseReason(gateway.broker.draining().await.detail) };
     let served = pipeline::serve(
         requests,
         AwaitResponse(Arc::clone(&gateway)),
-        stopped,
+        reading_ended(broker, &state),
         bounds,
         ResponseOrder::Arrival,
         response_sender,
     );
-    let written = write::write_responses(writer, response_receiver, gateway.broker.memory());
+    let half_close = async {
+        broker.draining().await;
+        if !reads_to_end(broker, &state) {
+            pending::<()>().await;
+        }
+    };
+    let written = write::write_responses(writer, response_receiver, broker.memory(), half_close);
     let both = async { tokio::join!(served, written).1 };
     let ended = tokio::select! {
         biased;
@@ -133,9 +147,15 @@ async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {
         () = async {
             client_closed.notified().await;
             tokio::time::sleep(LINGER).await;
+            if state.write_guard.get().is_some() {
+                state.order.wait_until_idle().await;
+            }
         } => Ok(()),
         why = async {
-            let error = gateway.broker.draining().await;
+            let error = broker.draining().await;
+            if reads_to_end(broker, &state) {
+                pending::<()>().await;
+            }
             tokio::time::sleep(DRAIN_TIMEOUT).await;
             CloseReason(error.detail)
         } => Err(why),
@@ -143,4 +163,21 @@ async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {
     if let Err(why) = ended {
         tracing::info!(from = ?line.remote_address(), %why, "Kafka connection closed");
     }
+}
+
+/// A producer with `acks=0` repeats nothing that it has sent. A stopping node therefore closes only
+/// its own side, which sends the client elsewhere, and reads until the client closes too.
+fn reads_to_end(broker: &Broker, state: &ConnectionState) -> bool {
+    state.write_guard.get().is_some() && *broker.watch_serving().borrow() == ServingState::Stopping
+}
+
+/// Resolves when a node that sends its clients elsewhere reads no further request.
+async fn reading_ended(broker: &Broker, state: &ConnectionState) -> CloseReason {
+    let error = broker.draining().await;
+    let mut waited = Duration::ZERO;
+    while waited < READ_WAIT_MAX && reads_to_end(broker, state) {
+        tokio::time::sleep(READ_WAIT_STEP).await;
+        waited += READ_WAIT_STEP * u32::from(state.is_reading.load(Ordering::Relaxed));
+    }
+    CloseReason(error.detail)
 }

@@ -19,13 +19,14 @@ use kontiki_shards::headers::reserved;
 use kontiki_shards::moves::{AppendRequest, PendingAppend};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{
-    Admission, Error, PartitionLocation, ProposeOptions, Retries, Routing, Share,
+    Admission, Error, PartitionLocation, ProposeOptions, Retries, Routing, Share, ShutdownGuard,
 };
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{self, Append, BatchAppendReply, BatchHeader};
 use kontiki_state::settings::{Settings, TimestampType};
 use kontiki_state::shard::{self};
-use tokio::time::Instant;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::batcher::Batcher;
 use self::batcher::{CoalescedWrite, InFlightGuard, SmallWrite};
@@ -37,10 +38,14 @@ pub use self::semantics::{Resumption, Semantics};
 use crate::Log;
 pub use kontiki_shards::batch::Record;
 
+/// The shortest time for which a write with [`Acks::None`] waits for a leader.
+const DETACHED_TIMEOUT_MIN: Duration = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT as u64);
+
 /// The point at which a write is acknowledged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Acks {
-    /// The write is acknowledged immediately, and failures are not reported.
+    /// The write is acknowledged immediately, unless the node is congested. Failures are not
+    /// reported.
     None,
     /// The response has no offset, and promises only that the write is in the leader's log. It is
     /// still sent only after the state machine has accepted the write.
@@ -145,13 +150,10 @@ impl Log {
         let started = Instant::now();
         let share = log.admit(&request)?;
         let Request { acks, timeout, routing, partitions } = request;
-        let deadline = started + timeout;
-        // Such a client never sees the shard's refusal, and would keep writing to the old primary.
-        if acks == Acks::None
-            && let Some(fence) = log.node.catalog.read(|it| it.fence().cloned())
-        {
-            return Err(kontiki_state::Rejection::Fenced(fence.standby).into());
-        }
+        let guard = (acks == Acks::None).then(|| log.admit_detached()).transpose()?;
+        // A short timeout must not drop a write whose client would not learn of it.
+        let timeout_min = if guard.is_some() { DETACHED_TIMEOUT_MIN } else { Duration::ZERO };
+        let deadline = started + timeout.max(timeout_min);
         let options = WriteOptions { acks, routing, deadline, semantics, lagging };
         let written: Vec<PartitionWrite> =
             partitions.into_iter().map(|records| log.write(records, options)).collect();
@@ -159,8 +161,13 @@ impl Log {
         let required: Vec<(usize, Requirement)> =
             required.filter_map(|(at, write)| Some((at, write.requirement()?))).collect();
         Ok(async move {
-            let mut results = if acks == Acks::None {
-                detach(written, share, deadline)
+            let mut results = if let Some(guard) = guard {
+                let (results, task) = detach(written, (share, guard), deadline);
+                // Only a later response slows this client down.
+                if log.node.router.is_congested() {
+                    let _ = timeout_at(started + timeout, task).await;
+                }
+                results
             } else {
                 // Other topics need the write budget while this request waits for a slow replica.
                 let _share = share;
@@ -226,6 +233,16 @@ impl Log {
             return Err(Error::invalid("timeout_ms", timeout, &expected));
         }
         self.node.reserve_write(request.partitions.iter().map(|records| records.data.bytes()).sum())
+    }
+
+    /// Refuses a write with [`Acks::None`] now if it would fail later, unknown to its client.
+    fn admit_detached(&self) -> Result<ShutdownGuard, Error> {
+        let guard = self.node.write_guard();
+        self.node.check_serving()?;
+        match self.node.catalog.read(|it| it.fence().cloned()) {
+            Some(fence) => Err(kontiki_state::Rejection::Fenced(fence.standby).into()),
+            None => Ok(guard),
+        }
     }
 
     fn write(
@@ -422,13 +439,13 @@ impl PartitionWrite {
     }
 }
 
-/// Lets writes continue in the background, where they count against the write budget until they
-/// end. Returns the results for a client that does not wait for them.
+/// Lets writes continue in a task, where they count against the write budget and delay a shutdown
+/// until they end. Returns the results for a client that does not wait for them, and the task.
 fn detach(
     writes: Vec<PartitionWrite>,
-    share: Share,
+    guards: (Share, ShutdownGuard),
     deadline: Instant,
-) -> Vec<Result<ProduceAck, Error>> {
+) -> (Vec<Result<ProduceAck, Error>>, JoinHandle<()>) {
     let result = |write: &PartitionWrite| match write {
         PartitionWrite::Rejected(error) => Err(error.clone()),
         PartitionWrite::InFlight { .. } | PartitionWrite::Coalesced(_) => {
@@ -436,14 +453,14 @@ fn detach(
         }
     };
     let results = writes.iter().map(result).collect();
-    kontiki_shards::spawn_for_request(async move {
+    let task = kontiki_shards::spawn_for_request(async move {
         let outcomes = join_all(writes.into_iter().map(|write| write.outcome(deadline))).await;
-        drop(share);
+        drop(guards);
         for error in outcomes.into_iter().filter_map(Result::err) {
             tracing::debug!(%error, "unacknowledged write failed");
         }
     });
-    results
+    (results, task)
 }
 
 impl ProduceAck {

@@ -66,7 +66,11 @@ pub(super) struct Channels {
     dirty: Vec<u16>,
     /// Total size of the messages whose bodies are incomplete.
     incomplete: Arc<Gauge>,
-    tasks: JoinSet<()>,
+    tasks: JoinSet<Option<u16>>,
+    /// Whether a content header waits for memory. If that is canceled, it must be handled again.
+    pub(super) awaits_memory: bool,
+    /// Whether the channels were [reopened](Self::reopen).
+    only_publishes: bool,
 }
 
 impl Channels {
@@ -80,6 +84,8 @@ impl Channels {
             dirty: Vec::new(),
             incomplete: Gauge::new(conn.options.message_bytes_max.max(1 << 20) * INTERLEAVED_MAX),
             tasks: JoinSet::new(),
+            awaits_memory: false,
+            only_publishes: false,
         }
     }
 
@@ -87,7 +93,7 @@ impl Channels {
     pub(super) async fn handle_frame(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
         let Frame { kind, channel, payload } = frame;
         let Some(ChannelSlot { assembler, .. }) = self.slots.get_mut(&channel) else {
-            return self.open(frame);
+            return if self.only_publishes { Ok(()) } else { self.open(frame) };
         };
         assembler.check_expected(kind)?;
         match kind {
@@ -135,12 +141,7 @@ impl Channels {
                 &memory.limit_error(CHANNEL_BYTES, Purpose::Open).detail,
             )
         })?;
-        // Size the command queue so that it never fills: the connection stops reading at
-        // `unconfirmed_bytes_max` first.
-        let batches_max = self.conn.options.unconfirmed_bytes_max / COMMAND_BYTES * 2;
-        let (sender, commands) = mpsc::channel(batches_max);
-        while self.tasks.try_join_next().is_some() {}
-        self.tasks.spawn(Channel::open(&self.conn, number, commands, share).run());
+        let sender = self.spawn(number, share);
         let (assembler, batch) = (FrameAssembler::default(), Vec::new());
         let slot = ChannelSlot {
             assembler,
@@ -154,7 +155,25 @@ impl Channels {
         Ok(())
     }
 
+    fn spawn(&mut self, number: u16, share: Share) -> mpsc::Sender<Vec<Command>> {
+        // Size the command queue so that it never fills: the connection stops reading at
+        // `unconfirmed_bytes_max` first.
+        let batches_max = self.conn.options.unconfirmed_bytes_max / COMMAND_BYTES * 2;
+        let (sender, commands) = mpsc::channel(batches_max);
+        while self.tasks.try_join_next().is_some() {}
+        self.tasks.spawn(Channel::open(&self.conn, number, commands, share).run());
+        sender
+    }
+
     async fn method(&mut self, channel: u16, method: AMQPClass, bytes: usize) {
+        if self.only_publishes {
+            // Later publishes belong to a transaction, which will never commit.
+            if matches!(method, AMQPClass::Tx(_)) {
+                self.flush().await;
+                self.slots.remove(&channel);
+            }
+            return;
+        }
         let is_last = matches!(method, AMQPClass::Channel(Method::Close(_) | Method::CloseOk(_)));
         let cancels = is_last || matches!(method, AMQPClass::Basic(Basic::Cancel(_)));
         // Include `tx.commit`, because rejects and nacks in a transaction take effect only then.
@@ -213,7 +232,10 @@ impl Channels {
     }
 
     async fn header(&mut self, channel: u16, content_header: &ContentHeader<'_>) {
-        let reservation = match self.reserve_memory(content_header).await {
+        self.awaits_memory = true;
+        let reserved = self.reserve_memory(content_header).await;
+        self.awaits_memory = false;
+        let reservation = match reserved {
             Ok(memory) => Some((memory, self.incomplete.add(content_header.size))),
             Err(text) => {
                 let fault =
@@ -302,14 +324,33 @@ impl Channels {
     }
 
     /// Waits for each channel to finish its commands and requeue its unacknowledged messages.
-    pub(super) async fn close(mut self) {
+    /// Returns the channels on which the client may still publish without confirms.
+    pub(super) async fn close(&mut self) -> Vec<u16> {
         let deleting = self.slots.iter().filter(|(_, slot)| slot.may_auto_delete);
         let deleting: Vec<u16> = deleting.map(|(number, _)| *number).collect();
         if !deleting.is_empty() {
             self.await_rejections(&deleting);
         }
         self.flush().await;
-        self.slots.clear();
-        while self.tasks.join_next().await.is_some() {}
+        // A task ends when its sender is dropped. The slots keep their incomplete messages.
+        for slot in self.slots.values_mut() {
+            slot.sender = mpsc::channel(1).0;
+        }
+        let mut unconfirmed = Vec::new();
+        while let Some(ended) = self.tasks.join_next().await {
+            unconfirmed.extend(ended.ok().flatten());
+        }
+        unconfirmed
+    }
+
+    /// Makes [closed](Self::close) channels store further publishes, and discards all else.
+    pub(super) fn reopen(&mut self, numbers: Vec<u16>) {
+        self.only_publishes = true;
+        let mut closed = std::mem::take(&mut self.slots);
+        for number in numbers {
+            let Some(slot) = closed.remove(&number) else { continue };
+            let sender = self.spawn(number, self.conn.memory.force_reserve(CHANNEL_BYTES));
+            self.slots.insert(number, ChannelSlot { sender, ..slot });
+        }
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct Input {
     buffer: Vec<u8>,
     /// Position of the first unconsumed byte in `buffer`.
     start: usize,
+    /// Position of the last frame that was returned.
+    last: usize,
     /// Size of the next read.
     read_size: usize,
     memory: Arc<Memory>,
@@ -39,7 +41,7 @@ impl Input {
     pub(super) fn new(reader: Box<dyn AsyncRead + Send + Unpin>, memory: Arc<Memory>) -> Self {
         let (frame_max, read_size, share) =
             (HANDSHAKE_FRAME_MAX, READ_BYTES_MIN, memory.force_reserve(0));
-        Self { reader, frame_max, buffer: Vec::new(), start: 0, read_size, memory, share }
+        Self { reader, frame_max, buffer: Vec::new(), start: 0, last: 0, read_size, memory, share }
     }
 
     /// Reads the protocol header, the first 8 bytes of the connection.
@@ -52,8 +54,14 @@ impl Input {
     /// Returns the next complete frame in the buffer.
     pub(super) fn frame(&mut self) -> Result<Option<Frame<'_>>, AmqpError> {
         let frame = frame::parse(&self.buffer[self.start..], self.frame_max)?;
+        self.last = self.start;
         self.start += frame.map_or(0, |frame| frame.payload.len() + OVERHEAD);
         Ok(frame)
+    }
+
+    /// Puts the last frame back. The buffer must not have been filled since.
+    pub(super) fn unread_frame(&mut self) {
+        self.start = self.last;
     }
 
     /// Discards the buffered bytes.

@@ -44,7 +44,7 @@ pub(super) struct RequestReader {
     gateway: Arc<Gateway>,
     reader: BufReader<ReadHalf<Box<dyn Socket>>>,
     caller: Caller,
-    state: Arc<ConnectionState>,
+    pub(super) state: Arc<ConnectionState>,
     memory: Arc<Memory>,
     /// If the last request can be pipelined: its API, and the count of resubmissions at its start.
     pipelined: Option<(ApiKey, u64)>,
@@ -290,7 +290,10 @@ impl RequestReader {
     async fn read_some(&mut self, buffer: &mut impl BufMut) -> Result<usize, CloseReason> {
         let idle = Duration::from_millis(self.gateway.options.idle_ms);
         loop {
-            match timeout(idle, self.reader.read_buf(buffer)).await {
+            self.state.is_reading.store(true, Ordering::Relaxed);
+            let read = timeout(idle, self.reader.read_buf(buffer)).await;
+            self.state.is_reading.store(false, Ordering::Relaxed);
+            match read {
                 Ok(read) => return read.map_err(|error| CloseReason(error.to_string())),
                 Err(_) if !self.state.order.is_idle() => {}
                 Err(_) => {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use kontiki_broker::ShutdownGuard;
 use kontiki_storage::id::ProducerId;
 use tokio::sync::Notify;
 
@@ -26,6 +27,10 @@ pub(crate) struct ConnectionState {
     pub(crate) failed_batches: Arc<FailedBatches>,
     /// Whether a batch of an idempotent producer has failed on this connection.
     pub(crate) has_failed_batch: AtomicBool,
+    /// Set once the client has produced with `acks=0`.
+    pub(crate) write_guard: OnceLock<ShutdownGuard>,
+    /// Whether the connection waits for bytes from the client.
+    pub(super) is_reading: AtomicBool,
     /// Whether the client has identified itself as librdkafka in `ApiVersions`.
     pub(crate) is_librdkafka: AtomicBool,
     /// Counts the times that a request was submitted again, behind later requests.
@@ -52,6 +57,8 @@ impl ConnectionState {
             producers: Arc::clone(&gateway.producers),
             failed_batches: Arc::clone(&gateway.failed_batches),
             has_failed_batch: AtomicBool::new(false),
+            write_guard: OnceLock::new(),
+            is_reading: AtomicBool::new(false),
             is_librdkafka: AtomicBool::new(false),
             resubmissions: AtomicU64::new(0),
             order: Arc::default(),

@@ -6,9 +6,9 @@ use bytes::Buf as _;
 use kontiki_broker::memory::{Memory, UnreadResponse};
 use tokio::io::{AsyncWriteExt as _, WriteHalf};
 use tokio::sync::{Notify, mpsc};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::{CloseReason, Socket};
+use super::{CloseReason, DRAIN_TIMEOUT, Socket};
 use crate::frame::EncodedResponse;
 
 /// Ready responses are coalesced into one write until it reaches this size.
@@ -41,16 +41,23 @@ impl UnreadResponse for UnsentBytes {
     }
 }
 
-/// Writes responses until there are no more, or the client disconnects.
+/// Writes responses until there are no more, or the client disconnects. After `half_close`, it
+/// closes the node's side of the connection, and discards them.
 pub(super) async fn write_responses(
-    writer: WriteHalf<Box<dyn Socket>>,
-    responses: mpsc::Receiver<ResponseResult>,
+    mut writer: WriteHalf<Box<dyn Socket>>,
+    mut responses: mpsc::Receiver<ResponseResult>,
     memory: Arc<Memory>,
+    half_close: impl Future<Output = ()>,
 ) -> Result<(), CloseReason> {
     let unsent = Arc::new(UnsentBytes::default());
     memory.watch(Arc::downgrade(&unsent) as Weak<dyn UnreadResponse>);
     tokio::select! {
-        closed = send(writer, responses, &unsent) => closed,
+        closed = send(&mut writer, &mut responses, &unsent) => closed,
+        () = half_close => {
+            let _ = timeout(DRAIN_TIMEOUT, writer.shutdown()).await;
+            while responses.recv().await.is_some() {}
+            Ok(())
+        }
         () = unsent.evicted.notified() => {
             let reason = "memory is low and the client is not reading its responses";
             Err(CloseReason(reason.to_owned()))
@@ -59,8 +66,8 @@ pub(super) async fn write_responses(
 }
 
 async fn send(
-    mut writer: WriteHalf<Box<dyn Socket>>,
-    mut responses: mpsc::Receiver<ResponseResult>,
+    writer: &mut WriteHalf<Box<dyn Socket>>,
+    responses: &mut mpsc::Receiver<ResponseResult>,
     unsent: &UnsentBytes,
 ) -> Result<(), CloseReason> {
     while let Some(response) = responses.recv().await {

@@ -55,6 +55,9 @@ impl Api for Produce {
         request: ProduceRequest,
     ) -> impl Future<Output = ProduceOutcome> + Send + 'static {
         let ProduceRequest { transactional_id, acks, timeout_ms, topic_data, .. } = request;
+        if acks == 0 {
+            call.connection.write_guard.get_or_init(|| call.session.write_guard());
+        }
         let mut plan = ProducePlan { acks, timeout_ms, ..ProducePlan::default() };
         for topic in topic_data {
             plan.add(&call, topic.name, topic.topic_id, topic.partition_data);
@@ -112,7 +115,8 @@ fn broker_request(
         Ok(0) | Err(_) => bounds::TIMEOUT_MS_DEFAULT,
         Ok(timeout) => timeout.min(bounds::TIMEOUT_MS_MAX),
     };
-    let has_leader_hints = call.version >= LEADERS_SINCE;
+    // Without a response, a client would not send the batch to the new leader.
+    let has_leader_hints = call.version >= LEADERS_SINCE && plan.acks != 0;
     produce::Request {
         // `acks=1` also needs the offsets. `acks=0` needs the outcome too: later requests must see
         // its records, and a failure must close the connection.
