@@ -32,6 +32,7 @@ use tonic::service::interceptor::InterceptedService;
 use crate::activity::Sampler;
 use crate::connections::ConnectionRegistry;
 use crate::counters::{RequestCollector, RequestCounters};
+use crate::dev::{APPLYING_DEFINITIONS, DevNode};
 use crate::gateways::Responders;
 use crate::limits::{self, LimitGauges, ListenerUsage};
 use crate::peer::PeerService;
@@ -189,6 +190,7 @@ impl Broker {
             backups: Backups::new(&node),
             node,
             connections: OnceLock::new(),
+            dev: OnceLock::new(),
             topics,
             log,
             queues,
@@ -221,6 +223,17 @@ impl Broker {
     /// because the HTTP listener starts first. Only the first call has an effect.
     pub fn set_connections(&self, registry: ConnectionRegistry) {
         self.services.connections.get_or_init(|| registry);
+    }
+
+    /// Makes this a node of `kontiki dev`. Only the first call has an effect.
+    pub fn set_dev(&self, dev: Arc<DevNode>) {
+        self.services.dev.get_or_init(|| dev);
+    }
+
+    /// Returns the node's state if `kontiki dev` has started it on all interfaces.
+    #[must_use]
+    pub fn open_dev(&self) -> Option<&DevNode> {
+        self.services.dev.get().map(Arc::as_ref).filter(|dev| dev.listens_on_all())
     }
 
     /// Returns the authenticator for clients.
@@ -313,7 +326,11 @@ impl Broker {
         if self.node().is_stopping() {
             return Err("the node is stopping".to_owned());
         }
-        self.cluster.is_ready()
+        self.cluster.is_ready()?;
+        if self.services.dev.get().is_some_and(|dev| dev.is_applying()) {
+            return Err(APPLYING_DEFINITIONS.to_owned());
+        }
+        Ok(())
     }
 
     /// Describes problems that need an operator's attention although the node serves clients.

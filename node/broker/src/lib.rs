@@ -18,6 +18,7 @@
 //! * [`activity`]: cluster-wide statistics for the console
 //! * [`diagnosis`]: the objects that need attention
 //! * [`connections`]: the client connections of all nodes
+//! * [`dev`]: the addresses and readiness of a node of `kontiki dev`
 //! * [`limits`]: warnings before a limit stops producers
 //! * [`headers`]: reserved headers, and the properties that all protocols share
 //! * [`error`], [`options`], [`memory`]: types shared by all services
@@ -28,6 +29,7 @@ pub mod activity;
 mod broker;
 pub mod connections;
 mod counters;
+pub mod dev;
 pub mod diagnosis;
 mod gateways;
 pub mod headers;

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use crate::activity::{LocalReaders, Sampler};
 use crate::connections::ConnectionRegistry;
+use crate::dev::DevNode;
 use crate::diagnosis::{LatestFindings, RecentClients};
 use crate::owners::Owners;
 
@@ -31,6 +32,8 @@ pub(crate) struct Services {
     pub(crate) node: Arc<Node>,
     /// Empty on a node without listeners.
     pub(crate) connections: OnceLock<ConnectionRegistry>,
+    /// Empty unless `kontiki dev` has started the node with a flag that needs it.
+    pub(crate) dev: OnceLock<Arc<DevNode>>,
     pub(crate) topics: Arc<Topics>,
     pub(crate) log: Arc<Log>,
     pub(crate) queues: Arc<Queues>,

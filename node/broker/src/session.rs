@@ -175,6 +175,8 @@ pub struct Session {
     listener: Listener,
     caller: Caller,
     address: Option<SocketAddr>,
+    /// The address that the client dialed, if it replaces the configured addresses.
+    dialed: Option<Arc<str>>,
 }
 
 impl Session {
@@ -193,6 +195,7 @@ impl Session {
             listener,
             caller,
             address: None,
+            dialed: None,
         }
     }
 
@@ -200,6 +203,27 @@ impl Session {
     #[must_use]
     pub fn with_address(self, address: Option<SocketAddr>) -> Self {
         Self { address, ..self }
+    }
+
+    /// On a [`DevNode`](crate::dev::DevNode), advertises the address that the client dialed: the
+    /// `authority` of its request, or else the `local` address of its connection. Call it after
+    /// [`with_address`](Self::with_address).
+    #[must_use]
+    pub fn with_dialed(mut self, authority: Option<&str>, local: Option<SocketAddr>) -> Self {
+        if let Some(dev) = self.services.dev.get().filter(|_| self.listener.name.is_none()) {
+            let source = self.address.map(|address| address.ip());
+            self.dialed = dev.dialed(self.listener.protocol, source, authority, local);
+        }
+        self
+    }
+
+    /// Returns the address of `node` to advertise to this client.
+    fn advertised(&self, node: &NodeSpec) -> Option<String> {
+        let Some(dialed) = &self.dialed else { return self.listener.address(node) };
+        // The client may be unable to reach the other nodes, so this one forwards its requests.
+        // Only Kafka clients need an address for every leader.
+        let is_listed = self.listener.protocol == Protocol::Kafka || node.node == self.node();
+        is_listed.then(|| dialed.to_string())
     }
 
     /// Returns the address of the client's connection, if known.
@@ -218,7 +242,7 @@ impl Session {
     /// Returns the address at which this client can reach `node`, if known.
     #[must_use]
     pub fn client_address(&self, node: NodeId) -> Option<String> {
-        self.services.topics.client_address(node, |node| self.listener.address(node))
+        self.services.topics.client_address(node, |node| self.advertised(node))
     }
 
     /// Returns the id of this node.

@@ -1,6 +1,7 @@
 //! `kontiki dev`: a local multi-node cluster. Each node is a separate process and is not restarted
 //! automatically, so that users can kill one and watch the failover.
 
+mod definitions;
 mod node;
 mod ports;
 pub mod ready;
@@ -13,18 +14,22 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
+use clap::builder::BoolishValueParser;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_broker::dev::APPLYING_DEFINITIONS;
 use kontiki_encryption::{KeyFile, directory};
 use kontiki_server::authority::LocalTls;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
+use self::definitions::Definitions;
 use self::node::{Node, NodeProcess};
 use self::ports::{PortArgs, Ports};
 use crate::cli::SettingArgs;
 use crate::commands::{self, discovery};
 use crate::config::{Config, ConsoleMode, OFF};
 use crate::exit::{Exit, Failure};
+use crate::invocation::Invocation;
 use crate::profile;
 
 /// Arguments of `kontiki dev`.
@@ -34,7 +39,8 @@ pub struct Args {
     #[arg(long, default_value_t = 3)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(discovery::NODES_MAX)))]
     pub nodes: u16,
-    /// Directory for the data and logs of all nodes; kept on exit and reused on the next start
+    /// Directory for the data and logs of all nodes; kept on exit and reused on the next start.
+    /// With --listen-all, KONTIKI_DATA_DIR replaces the default
     #[arg(long, default_value = "data", value_name = "FOLDER")]
     pub data_dir: PathBuf,
     /// Port flags.
@@ -53,9 +59,25 @@ pub struct Args {
     /// starts use that file even without this flag
     #[arg(long)]
     pub encrypt: bool,
+    /// Accept clients on all network interfaces, for use in a container, and advertise to each the
+    /// address that it dialed. Anyone who can reach a port has full access
+    #[arg(long, env = "KONTIKI_DEV_LISTEN_ALL", value_parser = BoolishValueParser::new())]
+    pub listen_all: bool,
+    /// File for `kontiki apply`, which is applied before the nodes report that they are ready
+    #[arg(long, env = "KONTIKI_DEV_DEFINITIONS", value_name = "FILE")]
+    pub definitions: Option<PathBuf>,
+    /// Start nothing, and fail unless the node at --base-port is ready: a container's health check.
+    /// Does not support TLS
+    #[arg(long)]
+    pub check_ready: bool,
 }
 
 impl Args {
+    /// Returns the host on which the nodes accept clients. Peer ports always stay on loopback.
+    fn host(&self) -> &'static str {
+        if self.listen_all { "0.0.0.0" } else { "127.0.0.1" }
+    }
+
     /// Loads the configuration shared by all nodes. Falls back to the defaults if it is invalid;
     /// the nodes report the error when they start.
     fn settings(&self) -> Config {
@@ -67,11 +89,23 @@ impl Args {
 /// Runs the cluster until SIGINT or SIGTERM.
 ///
 /// # Errors
-/// A node fails to start, or all nodes have exited.
-pub fn run(args: Args) -> Result<(), Failure> {
+/// A node fails to start, the definitions cannot be applied, or all nodes have exited.
+pub fn run(mut args: Args, invocation: &Invocation) -> Result<(), Failure> {
+    // Spawn the nodes from this thread only: the parent-death signal is sent when the spawning
+    // *thread* exits.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("failed to start the async runtime")?;
+    if args.check_ready {
+        let ready = runtime.block_on(ready::probe(args.ports.base_port.saturating_add(2), None));
+        return Ok(ready.map_err(|reason| anyhow!("the node is not ready: {reason}"))?);
+    }
+    // The image sets this variable, and its working directory is not writable.
+    if args.listen_all && !invocation.has("--data-dir") {
+        args.data_dir = std::env::var_os("KONTIKI_DATA_DIR").map_or(args.data_dir, PathBuf::from);
+    }
     let config = args.settings();
     let is_encrypted = args.tls || config.tls.is_required();
-    let probe = |port| TcpListener::bind(("127.0.0.1", port)).map(drop);
+    let probe = |port| TcpListener::bind((args.host(), port)).map(drop);
     let ports = args.ports.plan(args.nodes, &config, is_encrypted, probe)?;
     let mut nodes = plan(&args, &ports)?;
     let security =
@@ -81,14 +115,16 @@ pub fn run(args: Args) -> Result<(), Failure> {
         node.arguments.extend(key_file.clone());
         node.arguments.extend(security.iter().flat_map(|security| security.settings.clone()));
     }
-    // Spawn the nodes from this thread only: the parent-death signal is sent when the spawning
-    // *thread* exits.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("failed to start the async runtime")?.block_on(async {
+    let prepare = |file| Definitions::prepare(file, &args.data_dir, &mut nodes);
+    let definitions = args.definitions.as_deref().map(prepare).transpose()?;
+    runtime.block_on(async {
         if let Err(error) = discovery::announce(args.ports.base_port, args.nodes) {
             print_error(&format!("failed to announce the cluster: {error}; set KONTIKI_BOOTSTRAP"));
         }
-        Box::pin(supervise(nodes, security, &gateway_summary(&ports, &config))).await
+        if args.listen_all {
+            print_error(&exposure_warning(&config));
+        }
+        Box::pin(supervise(nodes, security, definitions, &gateway_summary(&ports, &config))).await
     })
 }
 
@@ -124,22 +160,26 @@ fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
     let binary =
         std::env::current_exe().context("failed to determine the path of this executable")?;
     let has_default_console = args.settings().console.mode == ConsoleMode::Auto;
+    let listen = |port: u16| format!("{}:{port}", args.host());
     let node = |(id, port): (u16, u16)| {
         let mut arguments = vec![
             "server".to_owned(),
             format!("--node-id={id}"),
             format!("--data-dir={}", args.data_dir.join(format!("node-{id}")).display()),
-            format!("--client-listen={}", local(port)),
+            format!("--client-listen={}", listen(port)),
             format!("--peer-listen={}", local(port + 1)),
-            format!("--http-listen={}", local(port + 2)),
+            format!("--http-listen={}", listen(port + 2)),
             format!("--initial-members={members}"),
             // All nodes start together, so skip the wait for an existing cluster to contact them.
             "--set=cluster.founding_wait_ms=0".to_owned(),
         ];
         for (gateway, ports) in &ports.gateways {
-            let address = ports.get(usize::from(id - 1)).copied().map(local);
+            let address = ports.get(usize::from(id - 1)).copied().map(listen);
             let address = address.as_deref().unwrap_or(OFF);
             arguments.push(format!("--{}-listen={address}", gateway.name));
+        }
+        if args.listen_all {
+            arguments.extend(["--insecure", "--dev-advertise-dialed"].map(str::to_owned));
         }
         if has_default_console {
             arguments.push("--set=console.mode=full".to_owned());
@@ -154,6 +194,13 @@ fn plan(args: &Args, ports: &Ports) -> Result<Vec<Node>, Failure> {
 
 fn local(port: u16) -> String {
     format!("127.0.0.1:{port}")
+}
+
+fn exposure_warning(config: &Config) -> String {
+    let login = if config.access.enabled { "" } else { " without a login" };
+    format!(
+        "warning: the cluster is open to the network{login} (--listen-all); use it only for tests"
+    )
 }
 
 /// Formats the gateway addresses, with a warning if authentication is disabled.
@@ -191,6 +238,7 @@ fn print_error(text: &str) {
 async fn supervise(
     nodes: Vec<Node>,
     security: Option<LocalTls>,
+    definitions: Option<Definitions>,
     gateways: &str,
 ) -> Result<(), Failure> {
     let listen = |kind| signal(kind).context("failed to install a signal handler");
@@ -217,14 +265,14 @@ async fn supervise(
     let mut exits: FuturesUnordered<_> =
         running.into_iter().map(NodeProcess::wait_for_exit).collect();
     let started = Instant::now();
-    let mut ready = std::pin::pin!(ready::all(
-        nodes.iter().map(Node::http_endpoint).collect(),
-        security.map(|security| security.tls)
-    ));
+    let mut ready = std::pin::pin!(become_ready(&nodes, security.as_ref(), definitions));
     let mut waiting = true;
-    loop {
+    let result = loop {
         tokio::select! {
-            () = ready.as_mut(), if waiting => {
+            result = ready.as_mut(), if waiting => {
+                if result.is_err() {
+                    break result;
+                }
                 waiting = false;
                 print_status(format!("ready after {:.1} s\n", started.elapsed().as_secs_f64()));
             }
@@ -233,15 +281,33 @@ async fn supervise(
                 let node = nodes.iter().find(|node| node.id == id).expect("the id is from `nodes`");
                 print_error(&exit_message(node, &status, pids.len()));
                 if pids.is_empty() {
+                    // The log of a container is hard to reach after it has exited.
+                    let log = std::fs::read_to_string(&node.log).unwrap_or_default();
+                    let start = log.rmatch_indices('\n').nth(3).map_or(0, |(at, _)| at + 1);
+                    print_error(&format!("Its log ends with:\n{}", log[start..].trim_end()));
                     return Err(Failure::from(anyhow!("all nodes have exited")));
                 }
             }
-            _ = terminate.recv() => break,
-            _ = interrupt.recv() => break,
+            _ = terminate.recv() => break Ok(()),
+            _ = interrupt.recv() => break Ok(()),
         }
-    }
+    };
     print_status("Stopping the cluster\n");
     node::stop_all(&pids, &mut exits).await;
+    result
+}
+
+async fn become_ready(
+    nodes: &[Node],
+    security: Option<&LocalTls>,
+    definitions: Option<Definitions>,
+) -> Result<(), Failure> {
+    let tls = security.map(|security| &*security.tls);
+    if let Some(definitions) = definitions {
+        ready::all(nodes, tls, Some(APPLYING_DEFINITIONS)).await;
+        definitions.apply(&nodes[0], security.map(|security| &*security.authority)).await?;
+    }
+    ready::all(nodes, tls, None).await;
     Ok(())
 }
 
@@ -292,7 +358,7 @@ fn exit_message(node: &Node, status: &ExitStatus, remaining: usize) -> String {
 }
 
 /// Interval between readiness checks of a node.
-const READY_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 mod tests {

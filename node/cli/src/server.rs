@@ -2,6 +2,9 @@
 //! itself is in the crate `kontiki-server`.
 
 use std::io::Write as _;
+use std::path::PathBuf;
+
+use kontiki_server::DevOptions;
 
 use crate::cli::SettingArgs;
 use crate::config::{self, Config, ConfigError, InvalidSetting, Layer};
@@ -20,6 +23,12 @@ pub struct Args {
     /// Exit when the parent process with this id exits
     #[arg(long, hide = true, value_name = "PID")]
     pub parent_pid: Option<i32>,
+    /// For `kontiki dev`: advertise to each client the address that it dialed
+    #[arg(long, hide = true)]
+    pub dev_advertise_dialed: bool,
+    /// For `kontiki dev`: report readiness only after this file is deleted
+    #[arg(long, hide = true, value_name = "FILE")]
+    pub dev_pending_file: Option<PathBuf>,
 }
 
 /// Loads the configuration and runs a node until it stops.
@@ -30,7 +39,11 @@ pub fn run(args: Args) -> Result<(), Failure> {
     if let Some(parent) = args.parent_pid {
         kontiki_server::exit_with_parent(parent)?;
     }
-    kontiki_server::run(load(&args.settings.layers()?, args.insecure)?)
+    let dev = DevOptions {
+        advertises_dialed: args.dev_advertise_dialed,
+        pending_file: args.dev_pending_file,
+    };
+    kontiki_server::run(load(&args.settings.layers()?, args.insecure)?, dev)
 }
 
 /// Checks that a node can start with these settings.

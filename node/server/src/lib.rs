@@ -11,5 +11,5 @@ mod server;
 mod telemetry;
 
 pub use self::exit::{Exit, Failure};
-pub use self::server::{check, exit_with_parent, run, usable_memory};
+pub use self::server::{DevOptions, check, exit_with_parent, run, usable_memory};
 pub use self::telemetry::install_for_commands;

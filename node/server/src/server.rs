@@ -8,6 +8,7 @@ mod bind;
 mod components;
 mod data_dir;
 mod descriptors;
+mod dev;
 mod keys;
 mod lifecycle;
 mod listeners;
@@ -16,8 +17,8 @@ mod preflight;
 mod standby;
 
 use anyhow::Context as _;
-use rustix::process::{Resource, Rlimit, Signal};
 
+pub use self::dev::DevOptions;
 pub use self::memory_limit::usable_memory;
 pub use self::preflight::check;
 use crate::config::Config;
@@ -27,9 +28,10 @@ use crate::exit::Failure;
 ///
 /// # Errors
 /// Startup failed or a fatal error occurred. The error includes the exit status.
-pub fn run(mut config: Config) -> Result<(), Failure> {
+pub fn run(mut config: Config, dev: DevOptions) -> Result<(), Failure> {
     memory_limit::apply_defaults(&mut config);
-    raise_open_files();
+    // Every connection uses a descriptor. The metrics report the effective limit.
+    kontiki_platform::raise_open_files();
     let shares = descriptors::DescriptorBudget::of(&config, descriptors::limit());
     config.storage.open_files_max = shares.rows;
     config.segments.open_files_max = shares.segments;
@@ -44,7 +46,7 @@ pub fn run(mut config: Config) -> Result<(), Failure> {
     let adapts = config.server.worker_threads == 0 && runtime.metrics().num_workers() > 1;
     let standby = adapts.then(|| standby::Standby::start(runtime.handle().clone())).transpose();
     let standby = standby.context("failed to start the standby thread")?;
-    let result = runtime.block_on(lifecycle::run(config));
+    let result = runtime.block_on(lifecycle::run(config, dev));
     drop(standby);
     // Stuck tasks, such as a client that is slow to disconnect, must not delay the exit.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
@@ -56,21 +58,12 @@ pub fn run(mut config: Config) -> Result<(), Failure> {
 /// # Errors
 /// The parent has already exited, or the system call fails.
 pub fn exit_with_parent(parent: i32) -> Result<(), Failure> {
-    rustix::process::set_parent_process_death_signal(Some(Signal::TERM))
-        .context("failed to set the parent death signal")?;
+    kontiki_platform::terminate_with_parent().context("failed to set the parent death signal")?;
     let now = rustix::process::getppid().map(rustix::process::Pid::as_raw_pid);
     if now == Some(parent) {
         return Ok(());
     }
     Err(Failure::from(anyhow::anyhow!("parent process {parent} has already exited")))
-}
-
-/// Raises the soft limit of open files to the hard limit. Every connection uses a descriptor.
-fn raise_open_files() {
-    let limit = rustix::process::getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    // On failure the old limit stays in effect. The metrics report the effective limit.
-    let _ = rustix::process::setrlimit(Resource::Nofile, raised);
 }
 
 #[cfg(test)]

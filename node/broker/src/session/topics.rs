@@ -314,7 +314,7 @@ impl Session {
     /// Redirecting is possible only if each node has its own address.
     #[must_use]
     pub fn routing(&self) -> Routing {
-        match self.services.topics.has_distinct_addresses(|node| self.listener.address(node)) {
+        match self.services.topics.has_distinct_addresses(|node| self.advertised(node)) {
             true => Routing::LeaderOnly,
             false => Routing::Forward,
         }
@@ -348,7 +348,7 @@ impl Session {
         let call = self.caller.start(Verb::Metadata, "")?;
         let visible = self.visible_names();
         let result =
-            self.services.topics.metadata(selection, |node| self.listener.address(node), &visible);
+            self.services.topics.metadata(selection, |node| self.advertised(node), &visible);
         if let Ok(metadata) = &result {
             let is_denied = |error: &Error| error.kind == ErrorKind::Denied;
             for topic in

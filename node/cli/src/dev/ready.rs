@@ -1,7 +1,6 @@
 //! Polls `/readyz` until the nodes are ready.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_gateway::tls::Tls;
@@ -11,17 +10,21 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::READY_POLL_INTERVAL;
+use super::node::Node;
 
 /// Timeout of one readiness request.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between messages about a node that is not ready yet.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Resolves when every node is ready. Periodically prints why a node is not.
-pub async fn all(endpoints: Vec<(u16, u16)>, tls: Option<Arc<Tls>>) {
-    for (id, port) in endpoints {
+/// Resolves when every node is ready, or is unready only for the reason `expected`. Periodically
+/// prints why a node is not.
+pub(super) async fn all(nodes: &[Node], tls: Option<&Tls>, expected: Option<&str>) {
+    for (id, port) in nodes.iter().map(Node::http_endpoint) {
         let mut last_report = Instant::now();
-        while let Err(reason) = probe(port, tls.as_deref()).await {
+        while let Err(reason) = probe(port, tls).await
+            && Some(reason.as_str()) != expected
+        {
             if last_report.elapsed() >= REPORT_INTERVAL {
                 last_report = Instant::now();
                 super::print_status(format!("node {id} is not ready: {reason}\n"));

@@ -17,7 +17,7 @@ use crate::options::{Mode, Options};
 use crate::request::{Reply, Route, ViewRequest};
 use crate::response::{JSON, TEXT, build_response, redirect};
 use crate::session::open_session;
-use crate::{assets, errors, guard, views};
+use crate::{assets, dev, errors, guard, views};
 
 /// The largest body holds a message of 16 MiB in Base64.
 pub(crate) const BODY_LIMITS: BodyLimits = BodyLimits {
@@ -77,7 +77,9 @@ impl HttpEndpoint {
         let route = route.and_then(|path| views::routes().find(|route| route.path == path));
         let method = request.method();
         let is_post = route.is_some_and(|route| route.needs == Mode::Full)
-            || Step::at(path).is_some_and(Step::is_post);
+            || Step::at(path).is_some_and(Step::is_post)
+            || path == dev::KAFKA_ADDRESS_PATH
+                && (self.broker)().is_some_and(|broker| broker.open_dev().is_some());
         let (allowed, is_allowed) = if is_post {
             ("POST", method == Method::POST)
         } else {
@@ -143,7 +145,13 @@ impl HttpEndpoint {
                         self.call(route, (&broker, &session), (&head, body), peer).await
                     }
                     (Ok(_), None) if path == PASSWORD_PATH => redirect("./"),
-                    (Ok(_), None) => static_file(path),
+                    (Ok(session), None) => match broker.open_dev() {
+                        Some(node) if path == dev::KAFKA_ADDRESS_PATH => {
+                            dev::set_kafka_address(node, &session, (&head.headers, body), peer)
+                                .await
+                        }
+                        Some(_) | None => static_file(path),
+                    },
                     (Err(error), _) => errors::error_response(&error),
                 }
             }
@@ -205,8 +213,10 @@ impl HttpEndpoint {
         peer: &Peer,
     ) -> Response<Bytes> {
         let mode = self.options.mode.resolve(broker.authenticator().is_enabled());
-        let refusal =
-            |needed| guard::refusal(needed, mode, &self.options.allowed_hosts, &head.headers);
+        let container = broker.open_dev().and_then(|_| guard::container_name(&head.headers));
+        let hosts =
+            container.as_ref().map_or(&self.options.allowed_hosts[..], std::slice::from_ref);
+        let refusal = |needed| guard::refusal(needed, mode, hosts, &head.headers);
         if let Some(reason) = refusal(route.needs) {
             session.audit_denial("console", "route", route.path);
             return build_response(StatusCode::FORBIDDEN, TEXT, format!("{reason}\n"));

@@ -58,6 +58,13 @@ pub(crate) fn is_own_post(headers: &HeaderMap) -> bool {
         && !is_cross_site(text(headers, header::HOST.as_str()).unwrap_or_default(), headers)
 }
 
+/// Returns the request's host name if it has no dot, like a container's name. Public DNS cannot
+/// resolve such a name, so another site cannot rebind it.
+pub(crate) fn container_name(headers: &HeaderMap) -> Option<String> {
+    let authority: Authority = text(headers, header::HOST.as_str())?.parse().ok()?;
+    Some(authority.host().to_owned()).filter(|name| !name.contains(['.', '*']))
+}
+
 /// Returns a header's value; empty if it is not ASCII.
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())

@@ -24,6 +24,7 @@
 
 mod assets;
 mod content;
+mod dev;
 mod encoding;
 mod endpoint;
 mod errors;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::task::{Context, Poll};
 
+use http::uri::{Authority, Uri};
 use kontiki_broker::access::AuthenticatedClient;
 use kontiki_broker::{Broker, Client, Error, Listener};
 use kontiki_gateway::authorization::Authorization;
@@ -44,9 +45,11 @@ impl CallAuthenticator {
         Arc::new(Self { broker, listener, options, fetch_count, definitions, anonymous })
     }
 
-    fn service(&self, client: Client, peer_info: &PeerInfo) -> Arc<Service> {
+    fn service(&self, client: Client, peer_info: &PeerInfo, uri: &Uri) -> Arc<Service> {
         let session = self.broker.session(self.listener.clone(), client);
+        let authority = uri.authority().filter(|it| it.port().is_some()).map(Authority::as_str);
         let session = session.with_address(peer_info.remote_address());
+        let session = session.with_dialed(authority, peer_info.local_address());
         let (options, fetch_count) = (Arc::clone(&self.options), Arc::clone(&self.fetch_count));
         Arc::new(Service { session, options, fetch_count, definitions: Some(self.definitions) })
     }
@@ -55,10 +58,11 @@ impl CallAuthenticator {
     fn admit(
         &self,
         peer_info: &PeerInfo,
+        uri: &Uri,
         entry: AuthenticatedClient,
     ) -> Result<Arc<Service>, Error> {
         peer_info.charge_to(&entry.client)?;
-        Ok(self.service(entry.client, peer_info))
+        Ok(self.service(entry.client, peer_info, uri))
     }
 
     /// Authenticates a call if that needs no slow check, for example from cached credentials.
@@ -69,7 +73,7 @@ impl CallAuthenticator {
     ) -> Result<Option<Arc<Service>>, Error> {
         let peer_info = peer_info(request);
         if let Some(anonymous) = &self.anonymous {
-            let create = || self.service(anonymous.clone(), &peer_info);
+            let create = || self.service(anonymous.clone(), &peer_info, request.uri());
             return Ok(Some(peer_info.shared(create).unwrap_or_else(create)));
         }
         let authorization = Authorization::from_headers(request.headers())?;
@@ -78,19 +82,20 @@ impl CallAuthenticator {
             .broker
             .authenticator()
             .authenticate_cached(authorization.credentials(&peer_info), remote);
-        entry.map(|entry| self.admit(&peer_info, entry)).transpose()
+        entry.map(|entry| self.admit(&peer_info, request.uri(), entry)).transpose()
     }
 
     /// Verifies the credentials of a call and creates its session.
     async fn authenticate(
         &self,
         peer_info: &PeerInfo,
+        uri: &Uri,
         authorization: &Authorization,
     ) -> Result<Arc<Service>, Error> {
         let remote = peer_info.remote_address().map(|remote| remote.ip());
         let verifier = self.broker.authenticator().with_protocol(self.listener.protocol.name());
         let entry = verifier.authenticate(authorization.credentials(peer_info), remote).await?;
-        self.admit(peer_info, entry)
+        self.admit(peer_info, uri, entry)
     }
 }
 
@@ -145,7 +150,8 @@ impl TowerService<http::Request<Body>> for AuthenticatedService {
                     let peer_info = peer_info(&request);
                     let authenticated = match Authorization::from_headers(request.headers()) {
                         Ok(authorization) => {
-                            authenticator.authenticate(&peer_info, &authorization).await
+                            let uri = request.uri();
+                            authenticator.authenticate(&peer_info, uri, &authorization).await
                         }
                         Err(error) => Err(error),
                     };

@@ -162,6 +162,7 @@ impl Caller {
             authentication.epoch = epoch;
         }
         let session = authentication.session.clone().with_address(self.line.remote_address());
+        let session = session.with_dialed(None, self.line.local_address());
         Ok((session, authentication.session.throttle_delay()))
     }
 

@@ -37,7 +37,8 @@ impl Authenticator {
     ) -> Result<Session, Error> {
         let authenticator = self.broker.authenticator();
         let session = |client| {
-            self.broker.session(self.listener.clone(), client).with_address(peer.remote_address())
+            let session = self.broker.session(self.listener.clone(), client);
+            session.with_address(peer.remote_address()).with_dialed(None, peer.local_address())
         };
         if !authenticator.is_enabled() {
             return Ok(session(Client::anonymous()));

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use super::bind::{ClientListener, Listeners};
 use super::components::{self, Storage};
 use super::data_dir::DataDir;
-use super::{keys, listeners, preflight};
+use super::{DevOptions, keys, listeners, preflight};
 use crate::config::{Config, ListenProtocol};
 use crate::exit::{Exit, Failure};
 use crate::telemetry::{Metrics, Telemetry};
@@ -61,10 +61,10 @@ impl LifecycleState {
 ///
 /// # Errors
 /// Startup failed or a fatal error occurred.
-pub async fn run(config: Config) -> Result<(), Failure> {
+pub async fn run(config: Config, dev: DevOptions) -> Result<(), Failure> {
     let telemetry = Telemetry::install(&config.telemetry, config.node.id)
         .map_err(|error| Failure::new(Exit::Usage, error))?;
-    let ended = run_node(Arc::new(config), telemetry.certificates()).await;
+    let ended = run_node(Arc::new(config), dev, telemetry.certificates()).await;
     match &ended {
         Ok(()) => tracing::info!("node stopped"),
         Err(failure) => {
@@ -77,7 +77,11 @@ pub async fn run(config: Config) -> Result<(), Failure> {
     ended
 }
 
-async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Result<(), Failure> {
+async fn run_node(
+    config: Arc<Config>,
+    dev: DevOptions,
+    certificates: &[CertificateFile],
+) -> Result<(), Failure> {
     let mut signals = Signals::new()?;
     // Before the lock file is written, so that a wrong key changes nothing on disk.
     let keys = keys::load(&config)?;
@@ -111,6 +115,7 @@ async fn run_node(config: Arc<Config>, certificates: &[CertificateFile]) -> Resu
     metrics.storage(Arc::clone(&storage.engine), Arc::clone(&storage.payloads));
     let (broker, committer) = components::broker(&config, &storage, &security, gateways).await?;
     broker.set_connections(listeners.registry);
+    dev.install(&broker, &config.node, &mut background);
     metrics.register(|registry| broker.register_metrics(registry));
     let committed = components::committer(committer).map_err(|error| {
         Failure::new(Exit::Failed, anyhow!("failed to start the committer thread: {error}"))

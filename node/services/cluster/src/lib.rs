@@ -303,6 +303,7 @@ impl Cluster {
     async fn run_as_member(&self) -> Result<bool, Error> {
         self.bootstrap_or_join().await?;
         self.0.started.store(true, Ordering::Release);
+        self.await_sole_election().await;
         let mut version = self.0.shards.catalog.watch();
         let mut peers = peers::PeerTracker::default();
         let mut disk = self.0.raft.watch_disk();
@@ -326,6 +327,20 @@ impl Cluster {
                     }
                 }
             }
+        }
+    }
+
+    /// Waits until the only node of a new cluster leads the catalog. That takes milliseconds, but a
+    /// check that ran before it would delay the bootstrap by a whole interval.
+    async fn await_sole_election(&self) {
+        let is_new_and_alone =
+            |it: identity::Membership| it.acted_at == 0 && it.bootstrap_nodes.len() == 1;
+        if self.identity().membership.is_some_and(is_new_and_alone)
+            && let Some(catalog) = self.0.raft.shard(ShardId::CATALOG)
+        {
+            let mut role = catalog.watch();
+            let elected = role.wait_for(|role| role.ready);
+            let _ = tokio::time::timeout(self.0.options.check_interval(), elected).await;
         }
     }
 
