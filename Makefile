@@ -89,7 +89,7 @@ test: ## Run unit and integration tests, a few simulations, the last release's d
 # Targets that are given together share one run, in which they overlap.
 .PHONY: lint test-compat test-extended test-sim checks
 lint: checks ## Run the format checks, lints and type checks of all languages
-test-compat: checks ## Test third-party clients, the console in a browser, the chart and the packages
+test-compat: checks ## Test third-party clients, also during faults, the console in a browser, the chart and the packages
 test-extended: checks ## Test older releases' data, the model, Python, the manual, encryption and the build cache
 test-sim: checks ## Run fixed and fresh simulation seeds, and detect a tenth of the deliberate bugs
 lint test-compat test-extended test-sim: ; @:
@@ -98,7 +98,7 @@ checks:
 	@scripts/test $(patsubst test-%,%,$(filter lint test-compat test-extended test-sim,$(MAKECMDGOALS)))
 
 .PHONY: test-all
-test-all: test ## Run all of the above, release build tests, long simulations and cargo-deny
+test-all: test ## Run the tests and lints above, release build tests, long simulations and cargo-deny
 	@$(MAKE) --no-print-directory lint test-compat
 	scripts/test extended seeds model-mutants
 	BUILD=release scripts/test integration encrypted released older-releases tutorial python docs
