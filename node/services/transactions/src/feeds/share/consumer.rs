@@ -17,6 +17,7 @@ use kontiki_shards::discards::Reason;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::group::TopicPartition;
 use kontiki_storage::id::TopicId;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -508,11 +509,28 @@ impl Consumer {
             if let Phase::Received(copies, _) = phase {
                 self.return_copies(&consumer, copies).await;
             }
-            // After a failure, this node's heartbeats detach the consumer.
-            let departure = Departure::closed(Some(0), false);
-            let _ = self.feeds.queues.detach(&consumer, departure, false).await;
+            detach(Arc::clone(&self.feeds), consumer).await;
         };
         let slots = std::mem::take(&mut *self.slots());
         join_all(Vec::from_iter(slots.into_values().map(close))).await;
     }
+}
+
+impl Drop for Consumer {
+    /// The heartbeats would detach the member as lost with its node, which uses no delivery. A
+    /// record that crashes its consumers would then never reach the delivery limit.
+    fn drop(&mut self) {
+        // Without a Tokio runtime the process is exiting.
+        if Handle::try_current().is_err() {
+            return;
+        }
+        for (_, consumer) in self.slots().values_mut().filter_map(|it| it.attachment.take()) {
+            self.feeds.node.spawn("share detach", detach(Arc::clone(&self.feeds), consumer));
+        }
+    }
+}
+
+async fn detach(feeds: Arc<Feeds>, consumer: Arc<Attachment>) {
+    // After a failure, this node's heartbeats detach the consumer.
+    let _ = feeds.queues.detach(&consumer, Departure::closed(Some(0), false), false).await;
 }
