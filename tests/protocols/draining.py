@@ -1,14 +1,17 @@
 """An isolated or stopping node sends its clients elsewhere. One without a quorum keeps them."""
 
 import signal
+import subprocess
+import sys
 import tempfile
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pika
 from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from harness import ServerCluster, listens, wait_until
 from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import ConnectionClosedByBroker
@@ -18,6 +21,16 @@ import kontiki
 FOR_APPLICATIONS = ("kafka", "amqp", "sqs", "kurrentdb", "registry")
 CONNECTION_FORCED = 320
 TIMEOUT_S = 90
+# A leader gives a long poll no messages once its node has been silent for 2 s.
+SILENCE_S = 2.5
+CRASHING_MEMBER = """
+import os, sys, confluent_kafka
+member = confluent_kafka.ShareConsumer({"bootstrap.servers": sys.argv[1], "group.id": "crashing"})
+member.subscribe(["poison"])
+while not member.poll(1):
+    pass
+os._exit(0)
+"""
 
 
 def channel(*nodes: int) -> BlockingChannel:
@@ -43,6 +56,70 @@ def await_close(opened: BlockingChannel, publishes_to: str = "") -> None:
         assert closed.reply_code == CONNECTION_FORCED, closed
     else:
         raise AssertionError("the connection is still open")
+
+
+def lead_from_node_1() -> None:
+    transfers = [("cluster", "transfer-leadership", str(it), "--to=1") for it in range(3)]
+    wait_until(lambda: not any(cluster.run(*it, node=1).returncode for it in transfers))
+
+
+def hold_jobs(holder: BlockingChannel, queue: str) -> None:
+    """Holds a message of `basic.get` and one of a canceled consumer, each on its only attempt."""
+    cluster.command("queue", "create", queue, "--set=attempts_max=1")
+    holder.confirm_delivery()
+    for body in b"got", b"canceled":
+        holder.basic_publish("", queue, body)
+    assert holder.basic_get(queue)[2] == b"got"
+    assert next(holder.consume(queue))[2] == b"canceled"
+    holder.cancel()
+
+
+def await_jobs(queue: str, *bodies: bytes) -> None:
+    with kontiki.Client(cluster.address("client")) as client:
+        wait_until(lambda: not client.describe_queue(queue).leased, "the end of the leases")
+        found = client.receive(queue, max_messages=10, wait=20 if bodies else 0, lease=3600)
+    assert sorted(it.body for it in found) == sorted(bodies), (queue, found)
+
+
+def a_client_that_crashes_uses_up_attempts() -> None:
+    holder = channel(1)
+    hold_jobs(holder, "crashes")
+    holder.connection.close()
+    await_jobs("crashes")
+
+    cluster.command("topic", "create", "poison", "--partitions=1")
+    settings = {"share.auto.offset.reset": "earliest", "share.delivery.count.limit": "1"}
+    entries = [
+        ConfigEntry(*it, incremental_operation=AlterConfigOpType.SET) for it in settings.items()
+    ]
+    group = ConfigResource("group", "crashing", incremental_configs=entries)
+    admin = AdminClient({"bootstrap.servers": cluster.address("kafka"), "log_level": 0})
+    admin.incremental_alter_configs([group])[group].result(TIMEOUT_S)
+    cluster.command("produce", "poison", data="record\n")
+    member = [sys.executable, "-c", CRASHING_MEMBER, cluster.address("kafka")]
+    subprocess.run(member, check=True, timeout=TIMEOUT_S)
+    with kontiki.Client(cluster.address("client")) as client:
+        failed = f"kontiki.share.crashing.poison.{client.describe_topic('poison').id}.failed"
+        wait_until(lambda: client.describe_queue(failed).available, "the failed record")
+
+
+def a_silent_node_uses_up_no_attempts() -> None:
+    lead_from_node_1()
+    cluster.command("queue", "create", "polled", "--set=attempts_max=1", "--set=lease_ms=1000")
+    hold_jobs(channel(3), "held")
+    poller, other = (kontiki.Client(cluster.address("client", it)) for it in (3, 1))
+    with poller, other, ThreadPoolExecutor() as threads:
+        threads.submit(poller.receive, "polled", wait=10, consumer="poller")
+        wait_until(lambda: other.describe_queue("polled").consumers, "the long poll")
+        cluster.pause(3)
+        try:
+            time.sleep(SILENCE_S)
+            other.send("polled", b"job")
+            await_jobs("held", b"got", b"canceled")
+            await_jobs("polled", b"job")
+        finally:
+            cluster.start()
+    cluster.command("cluster", "health", "--wait=90s")
 
 
 def an_isolated_node_serves_only_operators_until_it_returns() -> None:
@@ -78,8 +155,8 @@ def an_isolated_node_serves_only_operators_until_it_returns() -> None:
 
 
 def a_stopping_node_cleans_up_and_accepts_nobody() -> None:
-    cluster.command("queue", "create", "once", "--set=attempts_max=1")
     owner = channel(3)
+    hold_jobs(owner, "once")
     owner.queue_declare("mine", exclusive=True)
     owner.basic_publish("", "once", b"job")
     assert next(owner.consume("once"))[2] == b"job"
@@ -88,15 +165,14 @@ def a_stopping_node_cleans_up_and_accepts_nobody() -> None:
     await_close(owner)
     moved = channel(3, 1)
     moved.queue_declare("mine", exclusive=True)
-    assert wait_until(lambda: moved.basic_get("once", auto_ack=True)[2], "the job") == b"job"
+    await_jobs("once", b"got", b"canceled", b"job")
     assert process.wait(TIMEOUT_S) == 0
 
 
 def a_node_without_a_quorum_names_no_leader() -> None:
     cluster.command("topic", "create", "records", "--partitions=4", node=1)
     admin = AdminClient({"bootstrap.servers": cluster.address("kafka"), "log_level": 0})
-    transfers = [("cluster", "transfer-leadership", str(it), "--to=1") for it in range(3)]
-    wait_until(lambda: not any(cluster.run(*it, node=1).returncode for it in transfers))
+    lead_from_node_1()
     cluster.kill(2)
 
     def has_no_leader() -> bool:
@@ -111,9 +187,11 @@ def a_node_without_a_quorum_names_no_leader() -> None:
 
 with (
     tempfile.TemporaryDirectory() as folder,
-    ServerCluster(Path(folder), "cluster.shards=2") as cluster,
+    ServerCluster(Path(folder), "cluster.shards=2", "amqp.lease_ms=3000") as cluster,
 ):
     cluster.command("cluster", "health", "--wait=90s")
+    a_client_that_crashes_uses_up_attempts()
+    a_silent_node_uses_up_no_attempts()
     an_isolated_node_serves_only_operators_until_it_returns()
     a_stopping_node_cleans_up_and_accepts_nobody()
     a_node_without_a_quorum_names_no_leader()

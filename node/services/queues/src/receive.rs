@@ -77,6 +77,9 @@ pub struct Receive {
     /// attempts left is dead-lettered only by the next receive. Ignored below the feature level
     /// [`SQS_RECEIVES`](FeatureLevel::SQS_RECEIVES).
     pub is_sqs: bool,
+    /// Whether the caller renews the leases for its client, and releases them as failed if that
+    /// client disconnects. An expiry or another release then uses up no attempt.
+    pub is_renewed: bool,
 }
 
 impl Receive {
@@ -174,6 +177,8 @@ impl Queues {
             credit: receive.credit,
             read_ahead: (receive.read_ahead > 0).then_some(receive.read_ahead),
             is_sqs: is_sqs.then_some(true),
+            is_renewed: receive.is_renewed.then_some(true),
+            polling_node: (wait_ms > 0 && receive.attachment.is_none()).then_some(self.node.id.0),
         };
         // Look up what is needed to build message ids now: the queue may be deleted while the
         // receive waits.

@@ -45,6 +45,9 @@ const LOST_DELAY_MS: i64 = 60_000;
 const UNREPAIRED_DELAY_MS: i64 = 5_000;
 /// The pause before a polling consumer is attached again.
 const REATTACH_BACKOFF: Duration = Duration::from_millis(10);
+/// A long poll gets no messages once its node has been silent for this long. A working link is
+/// polled every second.
+const POLL_SILENCE_MAX: Duration = Duration::from_secs(2);
 
 impl Queues {
     /// Handles a queue request on the shard's leader.
@@ -197,6 +200,17 @@ async fn receive(
     }
 }
 
+/// Whether the response to a long poll would probably be lost, which would cost its messages an
+/// attempt. The connection's keepalive ends such a poll much later.
+fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive) -> bool {
+    let is_silent = |node| {
+        let links = reading.node.raft.link_states();
+        links.iter().any(|link| link.node.0 == node && link.silence >= POLL_SILENCE_MAX)
+    };
+    // The request itself shows that its node was connected.
+    reading.started.elapsed() >= POLL_SILENCE_MAX && receive.polling_node.is_some_and(is_silent)
+}
+
 /// Returns how long to set aside the messages of a batch that failed with `error`. They keep their
 /// place until a repair has failed, so that a slow repair does not change the order.
 fn postponement_ms(
@@ -217,7 +231,8 @@ fn postponement_ms(
     has_failed.then_some(UNREPAIRED_DELAY_MS)
 }
 
-/// Like [`lease`], but attaches a polling consumer again if it has just timed out.
+/// Like [`lease`], but attaches a polling consumer again if it has just timed out, and leases
+/// nothing to one that [is cut off](is_cut_off).
 async fn lease_attached(
     queues: &Arc<Queues>,
     reading: &ReadContext<'_>,
@@ -232,6 +247,11 @@ async fn lease_attached(
                     && Instant::now() < reading.deadline =>
             {
                 tokio::time::sleep(REATTACH_BACKOFF).await
+            }
+            // Dropping the leases returns their messages.
+            Ok(_) if is_cut_off(reading, receive) => {
+                let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
+                return Ok(LeaseGuard::new(reading.node, shard, queue, Vec::new()));
             }
             leased => return leased,
         }
@@ -249,7 +269,9 @@ async fn lease(
     let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
     let Receive { max, lease_ms, attempt, .. } = *receive;
     let (polls, is_sqs) = (receive.wait_ms == 0, receive.is_sqs == Some(true));
-    let wanted = Acquire { max, lease_ms, attempt, polls, is_sqs, ..Acquire::default() };
+    let is_renewed = receive.is_renewed == Some(true);
+    let wanted =
+        Acquire { max, lease_ms, attempt, polls, is_sqs, is_renewed, ..Acquire::default() };
     if attempt.is_some() {
         let again = Command::Reacquire { queue, request: wanted };
         let reply = reading.node.call_queue(shard, again, Vec::new(), reading.deadline).await?;

@@ -57,6 +57,12 @@ pub struct Receive {
     /// its last response had [`has_more`](DeliveredMessage::has_more).
     #[n(16)]
     pub continues: Option<bool>,
+    /// Whether the gateway renews the leases for its client.
+    #[n(17)]
+    pub is_renewed: Option<bool>,
+    /// The node that forwards a polling consumer's long poll.
+    #[n(18)]
+    pub polling_node: Option<u32>,
 }
 
 /// A report on a queue's consumer; see [`Request::Consumer`](super::Request::Consumer).

@@ -39,6 +39,10 @@ pub struct Acquire {
     /// If all requests of a command set this, they take turns message by message.
     #[cbor(n(8), with = "crate::codec::unset", has_nil)]
     pub interleaves: bool,
+    /// See [`Message::is_renewed_delivery`](crate::queue::Message::is_renewed_delivery). Ignored
+    /// below [`INTERRUPTED_CONSUMERS`](crate::level::FeatureLevel::INTERRUPTED_CONSUMERS).
+    #[cbor(n(9), with = "crate::codec::unset", has_nil)]
+    pub is_renewed: bool,
 }
 
 impl Acquire {

@@ -66,6 +66,10 @@ pub struct Message {
     /// queue's time to live. Messages behind [spared](super::Spared) ones need such a timer.
     #[n(13)]
     pub own_expires_ms: Option<NonZeroI64>,
+    /// Whether a gateway renews the latest lease for its client, and reports that client's
+    /// failures. An expiry or a release without a failure is then the node's doing.
+    #[cbor(n(14), with = "crate::codec::unset", has_nil)]
+    pub is_renewed_delivery: bool,
 }
 
 /// The priority class (255 minus the priority) of messages without a priority. They are delivered
@@ -90,6 +94,7 @@ impl Message {
             is_restored: false,
             interrupted: 0,
             own_expires_ms: None,
+            is_renewed_delivery: false,
         }
     }
 }

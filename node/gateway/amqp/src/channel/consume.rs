@@ -196,9 +196,9 @@ impl Channel {
             let text = format!("basic.get not supported by stream queues: consume from '{name}'");
             return Err(AmqpError::new(AmqpError::NOT_IMPLEMENTED, text));
         }
-        let lease_ms = Some(self.conn.options.lease_ms.into());
+        let (native, lease_ms) = (queue.native.clone(), Some(self.conn.options.lease_ms.into()));
         let receive =
-            Receive { queue: queue.native.clone(), max: 1, lease_ms, ..Receive::default() };
+            Receive { queue: native, max: 1, lease_ms, is_renewed: true, ..Receive::default() };
         let received = session.receive(receive).await;
         let Some(message) = received.map_err(|error| host.queue_error(&name, error))?.pop() else {
             return Ok(Some(method!(Basic, basic::GetEmpty {})));

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use futures_util::FutureExt as _;
 use kontiki_broker::Code;
 use kontiki_broker::feeds::Origin;
 use kontiki_broker::headers::properties::CORRELATION_ID;
@@ -51,15 +52,17 @@ pub(super) async fn receive(
         is_sqs: true,
         ..Receive::default()
     };
+    // A draining node ends the receive itself, after the time for a response that is on its way.
+    let is_draining = || call.session.check_serving().is_err();
     let messages = tokio::select! {
         biased;
         received = queue.session.receive(receive) => match received {
             Err(error) if error.code == Code::PERMISSIONS_CHANGED => Vec::new(),
+            Err(_) if wait_ms > 0 && is_draining() => Vec::new(),
             received => received?,
         },
-        // End the long poll with no messages. The client polls again, on another node or with its
-        // new permissions.
-        _ = call.session.ended(), if wait_ms > 0 => Vec::new(),
+        // End the long poll with no messages. The client polls again with its new permissions.
+        false = call.session.ended().map(|_| is_draining()), if wait_ms > 0 => Vec::new(),
     };
     if messages.is_empty() {
         return Ok(());

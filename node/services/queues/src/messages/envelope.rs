@@ -183,6 +183,7 @@ mod tests {
             is_restored: false,
             interrupted: 0,
             own_expires_ms: None,
+            is_renewed_delivery: false,
         };
         OutboxRow { offset: Offset(7), transfer, message, since_ms: 9_000 }
     }

@@ -240,6 +240,8 @@ fn lease(
     let mut message = next.message;
     message.acquired = message.acquired.saturating_add(1);
     message.is_sqs_delivery = is_sqs(update, request);
+    message.is_renewed_delivery =
+        request.is_renewed && update.ctx.level >= FeatureLevel::INTERRUPTED_CONSUMERS;
     let mut attempt = None;
     if update.ctx.level >= FeatureLevel::SQS_AMQP {
         attempt = request.attempt.map(|id| (id, now_ms.saturating_add(ATTEMPT_TTL_MS)));

@@ -1,6 +1,6 @@
 //! The ways in which a delivery ends without an acknowledgement.
 
-use crate::queue::{FailureKind, FailureReport, QueueState};
+use crate::queue::{FailureKind, FailureReport, Message, QueueState};
 
 /// A failed delivery.
 #[derive(Clone, Copy)]
@@ -25,7 +25,13 @@ pub(super) enum DeliveryEnd<'a> {
 impl DeliveryEnd<'_> {
     /// Replaces the end of an [interrupted](QueueState::interrupted_below) lease. Gateways release
     /// the messages of lost consumers too, so only an error report shows that processing failed.
-    pub(super) fn or_interrupted(self, state: &QueueState, lease: u64) -> Self {
+    /// Also replaces an end that the client of a [renewed](Message::is_renewed_delivery) lease has
+    /// not caused.
+    pub(super) fn or_interrupted(self, state: &QueueState, message: &Message, lease: u64) -> Self {
+        let is_expiry = matches!(self, Self::Failed(it) if it.kind == FailureKind::LeaseExpired);
+        if message.is_renewed_delivery && (is_expiry || matches!(self, Self::Released)) {
+            return Self::Interrupted;
+        }
         let is_reported = matches!(self, Self::Failed(Failure { reason: Some(_), .. }));
         if lease < state.interrupted_below && !is_reported { Self::Interrupted } else { self }
     }

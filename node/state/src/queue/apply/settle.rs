@@ -289,7 +289,7 @@ fn release(
     if mutant::is(Mutant::AmqpRequeueLooksNew) {
         next.message.acquired = 0;
     }
-    let end = end.or_interrupted(&update.queue.state, lease);
+    let end = end.or_interrupted(&update.queue.state, &next.message, lease);
     update.requeue_or_dispose(next, end, delay_ms)
 }
 

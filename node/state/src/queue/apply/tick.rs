@@ -87,7 +87,7 @@ fn expire_leases(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Err
                 let next = update.detach_delivery(offset)?;
                 let failure = Failure { kind: FailureKind::LeaseExpired, reason: None };
                 let state = &mut update.queue.state;
-                let end = DeliveryEnd::Failed(failure).or_interrupted(state, lease);
+                let end = DeliveryEnd::Failed(failure).or_interrupted(state, &next.message, lease);
                 state.totals.leases_ended += u64::from(matches!(end, DeliveryEnd::Failed(_)));
                 update.requeue_or_dispose(next, end, None)?;
             }

@@ -293,6 +293,33 @@ fn a_deleted_queue_leaves_no_consumer_row() {
 }
 
 #[test]
+fn only_a_reported_failure_of_a_renewed_lease_is_an_attempt() {
+    let (old, new) = (FeatureLevel::PLANNED_SWITCH, FeatureLevel::INTERRUPTED_CONSUMERS);
+    let release = Some(Action::Release { delay_ms: None, failed: false });
+    for (level, action) in
+        [old, new].into_iter().flat_map(|it| [None, release, FAIL].map(|end| (it, end)))
+    {
+        let mut queue = Fixture { reload: true, ..Fixture::at_level(level) };
+        queue.create(QUEUE, QueueSettings { attempts_max: 1, ..QueueSettings::default() });
+        queue.send(1);
+        let mut deliver = |is_renewed| {
+            let requests = vec![Acquire { is_renewed, ..request(0, 1) }];
+            let acquire = Command::Acquire { queue: QUEUE, requests, recipients: Vec::new() };
+            let Ok(Reply::Acquired(granted)) = queue.apply(acquire, &[]) else { panic!() };
+            if let Some(action) = action {
+                assert_eq!(queue.settle(&granted[0][0], action), SettleOutcome::Done);
+            }
+            queue.advance(granted[0][0].until_ms - queue.now());
+            queue.tick();
+            queue.state().totals.dropped
+        };
+        let counts = level == old || action == FAIL;
+        assert_eq!(deliver(true), u64::from(counts), "{level:?}, {action:?}");
+        assert!(counts || deliver(false) == 1, "an ordinary lease counts");
+    }
+}
+
+#[test]
 fn an_interrupted_delivery_is_no_attempt_from_its_feature_level() {
     let (old, new) = (FeatureLevel::PLANNED_SWITCH, FeatureLevel::INTERRUPTED_CONSUMERS);
     let (lost, left) = (DetachCause::Lost, DetachCause::Left);

@@ -156,6 +156,7 @@ impl QueueConsumer {
             lease_ms: Some(lease_ms.into()),
             wait_ms,
             is_pipelined: true,
+            is_renewed: true,
             consumer: self.attachment.id.clone(),
             priority: self.attachment.priority,
             attachment: Some(Arc::clone(&self.attachment)),
