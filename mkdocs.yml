@@ -70,6 +70,7 @@ nav:
       - applications/webhooks.md
       - applications/stream-processing.md
       - applications/past-state.md
+      - applications/testing.md
       - Clients:
           - clients/python.md
           - clients/rust.md

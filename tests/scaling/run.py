@@ -12,8 +12,8 @@ from pathlib import Path
 import client_checks
 import measurements
 import upgrade
-from _cluster import Skipped
 from harness import log_tails
+from network import Skipped
 
 CHECKS = {
     "clients-moves": client_checks.check_moves,

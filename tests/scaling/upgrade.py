@@ -6,11 +6,12 @@ from argparse import Namespace
 from collections.abc import Sequence
 from pathlib import Path
 
-from _cluster import Cluster, Skipped
+from _cluster import Cluster
 from _flows import Flow, account, progress, running
 from checks import equal, require
 from client_checks import create_flows
 from harness import KONTIKI
+from network import Skipped
 
 
 class MixedCluster(Cluster):
