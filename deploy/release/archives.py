@@ -16,8 +16,8 @@ import shlex
 import sys
 import tarfile
 import tempfile
+import time
 from collections.abc import Mapping
-from datetime import UTC, datetime
 from io import BytesIO
 from pathlib import Path
 from typing import Any
@@ -118,7 +118,7 @@ def write_image(root: Path, layout: Path, name: str) -> None:
     with open(root / "usr/bin/kontiki", "rb") as program:
         machine = int.from_bytes(program.read(20)[18:], "little")
     platform = {"architecture": ARCHITECTURES[machine], "os": "linux"}
-    created = datetime.fromtimestamp(build_time(), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    created = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(build_time()))
     files = tar(root, owners=owners)
     layer = add_blob(layout, "layer.v1.tar+gzip", compress(files))
     content = {

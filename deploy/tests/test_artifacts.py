@@ -249,8 +249,7 @@ def publish(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def registry(tmp_path: Path) -> Iterator[None]:
     settings = tmp_path / "registry.yml"
     settings.write_text(f"version: 0.1\nstorage: {{inmemory: {{}}}}\nhttp: {{addr: '{REGISTRY}'}}")
-    command = [tool("docker-registry"), "serve", settings]
-    with Program(tmp_path / "registry.log", *command) as program:
+    with Program(tmp_path / "registry.log", tool("docker-registry"), "serve", settings) as program:
         program.until("its port", lambda: listens(PORT))
         yield
 
