@@ -38,9 +38,11 @@ use crate::login::Caller;
 const LINGER: Duration = Duration::from_secs(5);
 /// Grace period for in-flight requests after the node has begun to send its clients elsewhere.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// The total time for which a stopping node waits for more bytes from a producer with `acks=0`.
-const READ_WAIT_MAX: Duration = Duration::from_secs(2);
-/// The interval at which that time is measured.
+/// A producer with `acks=0` has sent everything to a stopping node after this silence.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+/// The total time to wait for more bytes, in which a slow link empties the producer's send buffer.
+const READ_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The interval at which these times are measured.
 const READ_WAIT_STEP: Duration = Duration::from_millis(20);
 
 /// The byte stream of a client: an accepted connection, or a simulated one.
@@ -174,10 +176,12 @@ fn reads_to_end(broker: &Broker, state: &ConnectionState) -> bool {
 /// Resolves when a node that sends its clients elsewhere reads no further request.
 async fn reading_ended(broker: &Broker, state: &ConnectionState) -> CloseReason {
     let error = broker.draining().await;
-    let mut waited = Duration::ZERO;
-    while waited < READ_WAIT_MAX && reads_to_end(broker, state) {
+    let (mut waited, mut silence) = (Duration::ZERO, Duration::ZERO);
+    while waited < READ_WAIT_MAX && silence < SILENCE_MAX && reads_to_end(broker, state) {
         tokio::time::sleep(READ_WAIT_STEP).await;
-        waited += READ_WAIT_STEP * u32::from(state.is_reading.load(Ordering::Relaxed));
+        let step = READ_WAIT_STEP * u32::from(state.is_reading.load(Ordering::Relaxed));
+        let has_read = state.has_read.swap(false, Ordering::Relaxed);
+        (waited, silence) = (waited + step, if has_read { Duration::ZERO } else { silence + step });
     }
     CloseReason(error.detail)
 }

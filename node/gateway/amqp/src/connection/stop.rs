@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::connection::AMQPMethod as Method;
+use kontiki_broker::memory::UnreadResponse as _;
 use tokio::time::{Instant, timeout};
 
 use super::channels::Channels;
@@ -23,8 +24,10 @@ use crate::wire::method::{Fault, decode};
 /// The longest time for which confirms and cleanup delay `connection.close`. The client is paused
 /// until then.
 const CLOSE_DELAY_MAX: Duration = Duration::from_secs(1);
-/// The total time to wait for more bytes from a client that does not respond to `connection.close`.
-const READ_WAIT_MAX: Duration = Duration::from_secs(1);
+/// A client that does not respond to `connection.close` has sent everything after this silence.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// The total time to wait for more bytes, in which a slow link empties the client's send buffer.
+const READ_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Sends `connection.close`, and stores the publishes that precede the client's response. `writing`
 /// writes the connection's output.
@@ -56,7 +59,12 @@ pub(super) async fn close(
             return written.is_ok();
         }
         send_close();
-        matches!(timeout(CLOSE_TIMEOUT, writing).await, Ok(Ok(())))
+        if let Ok(written) = timeout(CLOSE_TIMEOUT, &mut writing).await {
+            return written.is_ok();
+        }
+        // Channels wait for room in the output, which this discards.
+        conn.output.abort();
+        writing.await.is_ok()
     };
     match tokio::join!(store, write) {
         // `close-ok` tells the client that its messages are stored.
@@ -92,7 +100,7 @@ async fn read_rest(
         channels.flush().await;
         conn.backlog.wait_for_capacity().await;
         let began = Instant::now();
-        timeout(wait, input.fill()).await.map_err(io::Error::from)??;
+        timeout(wait.min(SILENCE_MAX), input.fill()).await.map_err(io::Error::from)??;
         wait = wait.saturating_sub(began.elapsed());
     }
 }

@@ -293,6 +293,7 @@ impl RequestReader {
             self.state.is_reading.store(true, Ordering::Relaxed);
             let read = timeout(idle, self.reader.read_buf(buffer)).await;
             self.state.is_reading.store(false, Ordering::Relaxed);
+            self.state.has_read.store(true, Ordering::Relaxed);
             match read {
                 Ok(read) => return read.map_err(|error| CloseReason(error.to_string())),
                 Err(_) if !self.state.order.is_idle() => {}

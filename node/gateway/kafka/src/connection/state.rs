@@ -31,6 +31,8 @@ pub(crate) struct ConnectionState {
     pub(crate) write_guard: OnceLock<ShutdownGuard>,
     /// Whether the connection waits for bytes from the client.
     pub(super) is_reading: AtomicBool,
+    /// Whether a read has ended since a stopping node last reset this.
+    pub(super) has_read: AtomicBool,
     /// Whether the client has identified itself as librdkafka in `ApiVersions`.
     pub(crate) is_librdkafka: AtomicBool,
     /// Counts the times that a request was submitted again, behind later requests.
@@ -59,6 +61,7 @@ impl ConnectionState {
             has_failed_batch: AtomicBool::new(false),
             write_guard: OnceLock::new(),
             is_reading: AtomicBool::new(false),
+            has_read: AtomicBool::new(false),
             is_librdkafka: AtomicBool::new(false),
             resubmissions: AtomicU64::new(0),
             order: Arc::default(),

@@ -175,6 +175,7 @@ pub(super) fn may_interleave<'a>(
         waiter.credit.is_some()
             && waiter.recipient.is_none()
             && waiter.wanted.attempt.is_none()
+            && waiter.wanted.is_renewed == first.wanted.is_renewed
             && (waiter.priority, waiter.wanted.lease_ms) == (first.priority, first.wanted.lease_ms)
     })
 }
