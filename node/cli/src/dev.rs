@@ -108,6 +108,10 @@ pub fn run(mut args: Args, invocation: &Invocation) -> Result<(), Failure> {
     let probe = |port| TcpListener::bind((args.host(), port)).map(drop);
     let ports = args.ports.plan(args.nodes, &config, is_encrypted, probe)?;
     let mut nodes = plan(&args, &ports)?;
+    std::fs::create_dir_all(&args.data_dir).with_context(|| {
+        let advice = "choose another with --data-dir, or add --listen-all in a container";
+        format!("cannot create the data directory {} ({advice})", args.data_dir.display())
+    })?;
     let security =
         if args.tls { Some(LocalTls::generate(&args.data_dir.join("tls"))?) } else { None };
     let key_file = key_setting(&args, &config)?;
@@ -115,7 +119,7 @@ pub fn run(mut args: Args, invocation: &Invocation) -> Result<(), Failure> {
         node.arguments.extend(key_file.clone());
         node.arguments.extend(security.iter().flat_map(|security| security.settings.clone()));
     }
-    let prepare = |file| Definitions::prepare(file, &args.data_dir, &mut nodes);
+    let prepare = |file| Definitions::prepare(file, &args.data_dir, &config, &mut nodes);
     let definitions = args.definitions.as_deref().map(prepare).transpose()?;
     runtime.block_on(async {
         if let Err(error) = discovery::announce(args.ports.base_port, args.nodes) {
@@ -199,7 +203,9 @@ fn local(port: u16) -> String {
 fn exposure_warning(config: &Config) -> String {
     let login = if config.access.enabled { "" } else { " without a login" };
     format!(
-        "warning: the cluster is open to the network{login} (--listen-all); use it only for tests"
+        "warning: the cluster is open to the network{login} (--listen-all); use it only for tests\n\
+         note: for Kafka clients behind a mapped port, set KONTIKI_KAFKA_ADVERTISE=HOST:PORT, or \
+         POST {{\"address\": \"HOST:PORT\"}} to /dev/kafka-address on the console's port"
     )
 }
 

@@ -7,36 +7,57 @@ use anyhow::{Context as _, anyhow};
 use tokio::process::Command;
 
 use super::node::Node;
+use crate::config::Config;
 use crate::exit::{Exit, Failure};
+
+const TLS_VARIABLES: [&str; 5] =
+    ["KONTIKI_TLS", "KONTIKI_TLS_CA", "KONTIKI_TLS_CERT", "KONTIKI_TLS_KEY", "KONTIKI_TLS_NAME"];
+const LOGIN_VARIABLES: [&str; 4] =
+    ["KONTIKI_USER", "KONTIKI_PASSWORD", "KONTIKI_PASSWORD_FILE", "KONTIKI_TOKEN_FILE"];
 
 /// A file of definitions that has not been applied yet.
 pub struct Definitions {
     file: PathBuf,
     /// The nodes are not ready while this file exists.
     pending: PathBuf,
+    /// The environment variables that can only be meant for another cluster.
+    foreign_variables: Vec<&'static str>,
 }
 
 impl Definitions {
     /// Makes the readiness of `nodes`, which have not been started, wait for `file`.
-    pub fn prepare(file: &Path, data_dir: &Path, nodes: &mut [Node]) -> anyhow::Result<Self> {
+    pub fn prepare(
+        file: &Path,
+        data_dir: &Path,
+        config: &Config,
+        nodes: &mut [Node],
+    ) -> anyhow::Result<Self> {
         let pending = data_dir.join("definitions.pending");
-        let created = fs::create_dir_all(data_dir).and_then(|()| fs::write(&pending, ""));
-        created.with_context(|| pending.display().to_string())?;
+        fs::write(&pending, "").with_context(|| pending.display().to_string())?;
         for node in nodes {
             node.arguments.push(format!("--dev-pending-file={}", pending.display()));
         }
-        Ok(Self { file: file.to_owned(), pending })
+        let mut foreign_variables = vec!["KONTIKI_PROFILE"];
+        if !config.tls.is_required() {
+            foreign_variables.extend(TLS_VARIABLES);
+        }
+        if !config.access.enabled {
+            foreign_variables.extend(LOGIN_VARIABLES);
+        }
+        Ok(Self { file: file.to_owned(), pending, foreign_variables })
     }
 
     /// Runs `kontiki apply`, which prints its changes or errors. `authority` is the CA certificate.
     pub async fn apply(self, node: &Node, authority: Option<&Path>) -> Result<(), Failure> {
-        let status = Command::new(&node.binary)
+        let mut command = Command::new(&node.binary);
+        for name in self.foreign_variables {
+            command.env_remove(name);
+        }
+        let status = command
             .args(["apply", &format!("--bootstrap={}", super::local(node.port))])
             .args(authority.map(|path| format!("--tls-ca={}", path.display())))
             .arg("--")
             .arg(&self.file)
-            // A profile has the address and credentials of another cluster.
-            .env_remove("KONTIKI_PROFILE")
             .kill_on_drop(true)
             .status()
             .await

@@ -27,9 +27,11 @@ impl DevOptions {
         if !self.advertises_dialed && self.pending_file.is_none() {
             return;
         }
+        // Kafka's default address has the host of `client_advertise`.
+        let has_host = node.client_advertise.is_some();
         let protocols = [
-            node.client_advertise.is_none().then_some(Protocol::Grpc),
-            node.kafka_advertise.is_none().then_some(Protocol::Kafka),
+            (!has_host).then_some(Protocol::Grpc),
+            (!has_host && node.kafka_advertise.is_none()).then_some(Protocol::Kafka),
             Some(Protocol::Kurrent),
         ];
         let protocols = protocols.into_iter().flatten().filter(|_| self.advertises_dialed);
