@@ -10,7 +10,7 @@ export CARGO_TARGET_DIR="$work/target" ROCKSDB_COMPILE=1 CARGO_TERM_COLOR=never
 mkdir -p "$work/first/scripts" "$work/first/library/src" "$work/first/program/src"
 cd "$work/first"
 cp "$root/rust-toolchain.toml" .
-for script in cargo check freshness rustc; do cp "$root/scripts/$script" scripts; done
+for script in cargo check freshness jobs rustc; do cp "$root/scripts/$script" scripts; done
 printf '[workspace]\nresolver = "3"\nmembers = ["library", "program"]\n' >Cargo.toml
 for name in library program; do
     printf '[package]\nname = "kontiki-%s"\nedition = "2024"\n' $name >$name/Cargo.toml
@@ -66,6 +66,9 @@ scripts/cargo build --quiet
 cp -R "$work/first" "$work/third"
 cd "$work/third"
 expect "a program that contains its path" "$(pwd -P)/program" 1
+
+echo 'fn main() { print!("{}", cfg!(all(mine, tokio_unstable))) }' >program/src/main.rs
+assert_equal "the user's RUSTFLAGS" true "$(RUSTFLAGS='--cfg mine' scripts/cargo run 2>/dev/null)"
 
 git init --quiet && git add .
 base=$(git write-tree)
