@@ -33,7 +33,7 @@ def properties_and_returns() -> None:
         "text": "grüße",
         "nested": {"list": [1, 2**40, None, True, b"\xff"]},
         "price": decimal.Decimal("-3.14"),
-        "at": datetime.datetime(2030, 1, 2, tzinfo=datetime.UTC),
+        "at": datetime.datetime(2030, 1, 2, tzinfo=datetime.timezone.utc),
     }
     sent = pika.BasicProperties("text/plain", headers=headers, priority=3, timestamp=9)
     sender.basic_publish("pika.events", "order.new", b"x" * 300_000, sent)
