@@ -102,7 +102,7 @@ test-all: test ## Run the tests and lints above, release build tests, long simul
 	@$(MAKE) --no-print-directory lint test-compat
 	scripts/test extended seeds model-mutants
 	BUILD=release scripts/test integration encrypted released older-releases tutorial python docs
-	BUILD=release scripts/test clients deployment
+	BUILD=release scripts/test clients deployment container
 	BUILD=release scripts/test differential
 	BUILD=release scripts/test applications
 	BUILD=release scripts/test scaling
@@ -115,6 +115,12 @@ test-all: test ## Run the tests and lints above, release build tests, long simul
 test-availability: build ## Measure running clients during faults of 90 s; ARGS=--help lists the options
 	@scripts/prepare availability
 	@$(RELEASE) scripts/availability $(ARGS)
+
+.PHONY: test-arm
+test-arm: prepare ## Cross-compile for ARM Linux, and test that under qemu beside x86-64 nodes
+	@scripts/prepare arm
+	@scripts/build dev
+	@KONTIKI_BIN=$(BIN)/kontiki scripts/arm $(ARGS)
 
 .PHONY: test-kubernetes
 test-kubernetes: ## Test the chart on a real cluster; CONTEXT=NAME IMAGE=NAME:TAG, ARGS=--help for more

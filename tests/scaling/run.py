@@ -21,6 +21,7 @@ CHECKS = {
     "clients-kills": client_checks.check_kills,
     "clients-loss": client_checks.check_loss,
     "upgrade": upgrade.check_upgrade,
+    "architectures": upgrade.check_architectures,
     "pause": measurements.check_pause,
     "balance": measurements.check_balance,
     # Must be last, because it leaves this process in another network namespace.
@@ -66,6 +67,7 @@ def main() -> int:
             flag, type=int, default=default, metavar="N", help=f"{text} ({default})"
         )
     parser.add_argument("--earlier", type=Path, metavar="BINARY", help="upgrade: the old release")
+    parser.add_argument("--foreign", type=Path, metavar="BINARY", help="see scripts/arm")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="save the logs of failed checks")
     options = parser.parse_intermixed_args()
     for name in options.names:

@@ -1,4 +1,4 @@
-"""Kafka, AMQP and SQS clients during a rolling upgrade, its rollback, and the raise."""
+"""Kafka, AMQP and SQS clients while nodes change their release or their architecture."""
 
 import re
 import subprocess
@@ -73,4 +73,29 @@ def check_upgrade(directory: Path, options: Namespace) -> None:
             # Each node also starts from data of the new level.
             for node in cluster.binaries:
                 cluster.replace(node, KONTIKI, flows)
+        account(flows)
+
+
+def check_architectures(directory: Path, options: Namespace) -> None:
+    """Each architecture opens the other's data, leads it, and follows it."""
+    if not options.foreign:
+        raise Skipped("needs --foreign, a binary for another architecture")
+    foreign = str(options.foreign.resolve())
+    with MixedCluster(directory, KONTIKI) as cluster:
+        cluster.add_nodes(3)
+        flows = create_flows(cluster)
+        with running(flows):
+            progress(flows, 40)
+            for node in cluster.binaries:
+                cluster.replace(node, foreign, flows)
+                print(f"  node {node} has changed its architecture")
+            killed = cluster.leader(1)
+            cluster.kill(killed)
+            progress(flows, 40)
+            cluster.binaries[killed] = KONTIKI
+            cluster.start_node(killed)
+            cluster.wait_until_healthy()
+            cluster.rebalance()
+            progress(flows, 40)
+            print(f"  node {killed} was killed, and has recovered on the first architecture")
         account(flows)
