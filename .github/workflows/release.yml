@@ -36,10 +36,10 @@ jobs:
       image: rust:1.95.0-slim-bookworm
       options: --init
     steps:
-      - name: Install Git, Make and GitHub's command line
+      - name: Install Git, Make, Skopeo and GitHub's command line
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends git make gh
+          apt-get install -y --no-install-recommends git make skopeo gh
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v6
         with:

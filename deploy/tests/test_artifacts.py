@@ -235,7 +235,7 @@ def publish(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "CHANGELOG.md").write_text(changes)
     (tmp_path / "gh").write_text(
         """#!/bin/sh -e
-        [ "$2" = create ] || exec test -d page
+        if [ "$2" = view ]; then echo "${FAILURE:-release not found}" >&2; exec test -d page; fi
         mkdir page
         for word; do [ ! -f "$word" ] || cp "$word" page; done"""
     )
@@ -289,6 +289,7 @@ def test_a_wrong_release_is_not_published(publish: Path, built: Path, tmp_path: 
     assert f"needs {tag}" in refusal(publish, "check", f"{tag}1")
     assert "REGISTRY is not set" in refusal(publish, "check", tag, REGISTRY="")
     assert "the same REGISTRY" in refusal(publish, tag, built, GITHUB_REPOSITORY_OWNER="other")
+    assert "cannot check" in refusal(publish, tag, built, FAILURE="HTTP 502")
     damaged = shutil.copytree(built, tmp_path / "damaged")
     (damaged / DEB).write_text("")
     assert "is damaged" in refusal(publish, tag, damaged)
