@@ -1,7 +1,7 @@
 # The main targets are `make run` and `make test`; `make help` lists all of them.
 #
 # Requires a Rust toolchain (rustup reads rust-toolchain.toml). scripts/prepare installs any other
-# missing dependency with apt-get and prints the packages it installs.
+# missing dependency with apt-get, or lists it.
 
 # Build output is kept outside the clone, so that a second clone reuses the compiled dependencies.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/kontiki/target

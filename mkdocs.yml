@@ -165,6 +165,7 @@ nav:
           - reference/kurrentdb.md
           - reference/headers.md
       - Operations:
+          - reference/platforms.md
           - reference/releases.md
           - reference/cluster.md
           - reference/kubernetes.md
