@@ -46,13 +46,15 @@ build: ## Compile the fully optimized binary
 	@scripts/build release
 
 .PHONY: package
-package: build ## Build a .deb package and a tarball
+package: ## Build a .deb package and a tarball
 	@scripts/prepare package
+	@scripts/build release
 	@$(RELEASE) scripts/package
 
 .PHONY: release
-release: build ## Build the files of a release for this machine in DIST
+release: ## Build the files of a release for this machine in DIST
 	@scripts/prepare package
+	@scripts/build release
 	@$(RELEASE) scripts/release "$(DIST)"
 
 .PHONY: test-release
