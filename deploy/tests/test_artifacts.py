@@ -170,8 +170,9 @@ def test_the_image_resolves_names(layer: Path, release: Path, tmp_path: Path) ->
     assert (tmp_path / NOTICES).read_text() == (release / f"{NAME}.notices.txt").read_text()
     assert "BEGIN CERTIFICATE" in (tmp_path / "etc/ssl/certs/ca-certificates.crt").read_text()
     (tmp_path / "etc/hosts").write_text(f"{HOST} broker\n")
-    as_root = [] if os.getuid() == 0 else ["--map-root-user"]
-    command = ["unshare", *as_root, f"--root={tmp_path}", "/usr/bin/kontiki", "topic", "list"]
+    # An unprivileged container allows chroot, but not unshare.
+    as_root = [] if os.getuid() == 0 else ["unshare", "--map-root-user"]
+    command = [*as_root, "/usr/sbin/chroot", tmp_path, "/usr/bin/kontiki", "topic", "list"]
     with socket.create_server((HOST, 0)) as server:
         server.settimeout(TIMEOUT_S)
         variables = {"KONTIKI_BOOTSTRAP": f"broker:{server.getsockname()[1]}"}
