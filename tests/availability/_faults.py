@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from _cluster import Skipped
 from _delays import NOTIF_BYTES, NOTIF_RECV, NOTIF_SEND, hold_syncs
 from _processes import run
 from _systems import NODES, System, host
 from harness import Failure
+from network import Skipped
 
 
 def configure(system: System, node: int, *words: str) -> None:

@@ -13,11 +13,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import java
-from _cluster import Skipped
 from _rows import ROWS
 from _systems import SYSTEMS
 from _traffic import CLIENTS
 from harness import log_tails
+from network import Skipped
 
 SKIPPED = 77
 # The end of a PID namespace's first process ends all others, whatever state the row is in.
