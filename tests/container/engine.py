@@ -20,7 +20,7 @@ ROOT = Path(__file__).parents[2]
 # As with Docker Desktop, the host reaches a container only through its mapped ports.
 FIREWALL = """table ip engine {
     chain ports { type nat hook output priority -100; }
-    chain sources { type nat hook postrouting priority 100; oifname switch masquerade; }
+    chain sources { type nat hook postrouting priority 100; ct status dnat masquerade; }
     chain direct {
         type filter hook output priority 0
         ct status dnat accept

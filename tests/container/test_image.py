@@ -104,6 +104,13 @@ def test_three_nodes_need_only_the_ports_of_the_first(engine: Engine, guide: Pat
     # With its own port number, the gossip of a node on loopback would list the other nodes.
     container.start(dict.fromkeys(PORTS.values()) | {2113: 2113}).wait_ready()
     check_protocols(container)
+    # The Rust client, unlike the Python client, sends records to each partition's leader.
+    client = [KONTIKI, f"--bootstrap=localhost:{container.ports[9640]}"]
+    for partition in "012":
+        command = [*client, "produce", "orders", f"--partition={partition}"]
+        subprocess.run(command, input=b"rust\n", env=DIRECT, check=True)
+        command = [*client, "consume", "orders", f"--partition={partition}", "--from=earliest"]
+        assert b"rust" in subprocess.check_output([*command, "--until-end"], env=DIRECT)
     assert container.stop() == 0
 
 
