@@ -185,8 +185,8 @@ impl Broker {
         let tracking = kontiki_tracking::Tracking::new(&node);
         let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);
         let feeds = Feeds::new(&node, &log, &queues, &transactions);
-        let schemas = Schemas::new(&node);
         let services = Arc::new(Services {
+            schemas: Schemas::new(&node),
             backups: Backups::new(&node),
             node,
             connections: OnceLock::new(),
@@ -200,7 +200,6 @@ impl Broker {
             lookups,
             tracking,
             feeds,
-            schemas,
             sampler: Sampler::default(),
             clients: Default::default(),
             readers: Default::default(),

@@ -146,8 +146,7 @@ impl Node {
         options.validate()?;
         let accounting = Arc::new(Accounting::open(engine.as_ref())?);
         let catalog = CatalogCopy::new(engine.as_ref())?;
-        let hub = Arc::new(ChangeHub::default());
-        let trackers = Arc::new(ChangeTrackers::default());
+        let (hub, trackers) = (Arc::new(ChangeHub::default()), Arc::new(ChangeTrackers::default()));
         let machines = Machines {
             trackers: Arc::clone(&trackers),
             catalog: Arc::clone(&catalog),

@@ -92,7 +92,8 @@ macro_rules! suite {
             #[test]
             fn a_tree_with_a_cycle_and_a_socket_is_synced() {
                 // A sync of the whole disk would wait for the writes of all other tests.
-                let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+                let in_memory = tempfile::tempdir_in("/dev/shm");
+                let dir = in_memory.or_else(|_| tempfile::tempdir()).unwrap();
                 fs::create_dir_all(dir.path().join("a/b")).unwrap();
                 fs::write(dir.path().join("a/b/file"), "data").unwrap();
                 symlink(dir.path(), dir.path().join("a/cycle")).unwrap();
