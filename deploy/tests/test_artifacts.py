@@ -172,7 +172,7 @@ def test_the_image_resolves_names(layer: Path, release: Path, tmp_path: Path) ->
     (tmp_path / "etc/hosts").write_text(f"{HOST} broker\n")
     # An unprivileged container allows chroot, but not unshare.
     as_root = [] if os.getuid() == 0 else ["unshare", "--map-root-user"]
-    command = [*as_root, "/usr/sbin/chroot", tmp_path, "/usr/bin/kontiki", "topic", "list"]
+    command = [*as_root, "/usr/sbin/chroot", str(tmp_path), "/usr/bin/kontiki", "topic", "list"]
     with socket.create_server((HOST, 0)) as server:
         server.settimeout(TIMEOUT_S)
         variables = {"KONTIKI_BOOTSTRAP": f"broker:{server.getsockname()[1]}"}

@@ -14,11 +14,12 @@ from typing import Any
 import _clusters as compared
 import confluent_kafka as kafka
 import pika
-from _cluster import LimitedCluster, Network
+from _cluster import LimitedCluster
 from _processes import java, run, script
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 from harness import Program, Word, wait_until
+from network import Network
 from programs import LOGIN, PASSWORD, USER
 
 NODES = 1, 2, 3

@@ -6,9 +6,11 @@ These are AMQP publishes without confirms, Kafka's `acks=0`, and gRPC's `ACKS_NO
 import socket
 import tempfile
 from collections import Counter
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import grpc
 import pika
@@ -39,8 +41,8 @@ def publish(connection: pika.BlockingConnection, queue: str, count: int) -> None
         sent[queue] += 1
 
 
-def produce(topic: str, is_done) -> None:
-    def report(error, _) -> None:
+def produce(topic: str, is_done: Callable[[], bool]) -> None:
+    def report(error: object, _: object) -> None:
         sent[topic] += error is None
 
     settings = {"acks": 0, "batch.num.messages": 10, "log_level": 0, "on_delivery": report}
@@ -63,11 +65,12 @@ def call(stub: LogStub, topic: str, count: int, timeout_ms: int = 0) -> bool:
 def stored(name: str) -> int:
     if name in QUEUES:
         with connect(3) as connection:
-            return connection.channel().queue_declare(name, passive=True).method.message_count
+            declared = connection.channel().queue_declare(name, passive=True)
+            return declared.method.message_count or 0
     query = log.ListOffsetsRequest.Query(topic=name, latest=True)
     with grpc.insecure_channel(cluster.address("client", 3)) as channel:
         request = log.ListOffsetsRequest(queries=[query])
-        return LogStub(channel).ListOffsets(request).results[0].offset
+        return int(LogStub(channel).ListOffsets(request).results[0].offset)
 
 
 def expect_stored(*names: str) -> None:
@@ -88,7 +91,8 @@ def a_connection_that_closes_at_once_loses_nothing() -> None:
     assert stored("amqp-close") == COUNT, "close-ok means that the messages are stored"
     connection = connect()
     publish(connection, "amqp-socket", COUNT)
-    connection._impl._transport._sock.shutdown(socket.SHUT_RDWR)
+    transport: Any = connection._impl._transport
+    transport._sock.shutdown(socket.SHUT_RDWR)
     produce("kafka-close", lambda: sent["kafka-close"] >= COUNT)
     expect_stored("amqp-socket", "kafka-close")
 
