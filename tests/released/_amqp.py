@@ -26,6 +26,8 @@ def management_get(cluster: Cluster, path: str) -> Any:
 def open_channel(cluster: Cluster, user: str = "admin") -> Iterator[Any]:
     credentials = pika.PlainCredentials(user, PASSWORD)
     parameters = pika.ConnectionParameters(HOST, cluster.port("amqp"), "shop", credentials)
+    # The connection sends none while the caller runs other commands, which are slow under qemu.
+    parameters.heartbeat = 0
     with pika.BlockingConnection(parameters) as connection:
         channel = connection.channel()
         # A confirmed message is in its queues, so no read has to wait for it.
