@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::session::Protocol;
+use crate::protocol::Protocol;
 
 /// The reason why a node that could serve is not ready until `kontiki dev` has applied its file.
 pub const APPLYING_DEFINITIONS: &str = "the definitions have not been applied yet";

@@ -37,6 +37,7 @@ mod history;
 pub mod limits;
 mod owners;
 mod peer;
+mod protocol;
 mod services;
 mod session;
 #[cfg(any(test, feature = "testing"))]

@@ -8,7 +8,7 @@ use kontiki_broker::Session;
 use kontiki_broker::dev::DevNode;
 use kontiki_gateway::http::{BodyLimits, Incoming, Peer, read_body};
 
-use crate::endpoint::BODY_LIMITS;
+use crate::body::BODY_LIMITS;
 use crate::response::{TEXT, build_response};
 use crate::{errors, guard};
 

@@ -1,7 +1,6 @@
 //! Routes and authenticates requests to the HTTP endpoint.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -9,24 +8,16 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use kontiki_broker::access::Credentials;
 use kontiki_broker::{Broker, Client, Code, Error, Kind, Listener, Protocol, Session};
 use kontiki_gateway::authorization::Authorization;
-use kontiki_gateway::http::{BodyLimits, Incoming, Peer, evictable, read_body};
+use kontiki_gateway::http::{Incoming, Peer, evictable, read_body};
 use kontiki_gateway::peer_info::PeerInfo;
 
+use crate::body::BODY_LIMITS;
 use crate::login::{Login, Step};
 use crate::options::{Mode, Options};
 use crate::request::{Reply, Route, ViewRequest};
 use crate::response::{JSON, TEXT, build_response, redirect};
 use crate::session::open_session;
 use crate::{assets, dev, errors, guard, views};
-
-/// The largest body holds a message of 16 MiB in Base64.
-pub(crate) const BODY_LIMITS: BodyLimits = BodyLimits {
-    bytes_max: 24 << 20,
-    rejects_early: true,
-    timeout: Duration::from_secs(60),
-    memory_factor: 3,
-    small_bytes: 16 << 10,
-};
 
 /// Readiness check. Returns an optional warning for operators if the node is ready, or the reason
 /// why it is not.

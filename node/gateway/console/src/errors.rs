@@ -5,7 +5,7 @@ use http::{HeaderValue, Response, StatusCode, header};
 use kontiki_broker::{Code, Error, Kind};
 use kontiki_gateway::http::BodyError;
 
-use crate::endpoint::BODY_LIMITS;
+use crate::body::BODY_LIMITS;
 use crate::response::{TEXT, build_response};
 
 /// Authentication challenge that makes a browser prompt for a user name and password.

@@ -23,6 +23,7 @@
 //! The pages are Preact components in `web/src/pages`.
 
 mod assets;
+mod body;
 mod content;
 mod dev;
 mod encoding;
