@@ -37,7 +37,10 @@ pub fn get(view: &dyn View, batch: &WriteBatch, row_key: &[u8]) -> Result<Option
 }
 
 /// Returns the first `rows` rows of `range` in key order, as if `batch` were already written. The
-/// result is empty only if the range has no rows.
+/// page ends early only with the range, or with the row that reaches [`STEP_BYTES`].
+///
+/// Replicas end their batches at different entries, so the end of a page must not depend on which
+/// rows are written. A command that changes the range between two pages would see different rows.
 pub fn scan(
     view: &dyn View,
     batch: &WriteBatch,
@@ -46,7 +49,7 @@ pub fn scan(
 ) -> Result<Vec<Row>, Error> {
     assert!(rows > 0, "a scan limited to zero rows would never end");
     let Changes { mut changed, removed } = changes(batch, &range);
-    let mut rest = range;
+    let (mut rest, mut page, mut bytes) = (range, Vec::new(), 0);
     loop {
         let limit = ScanLimit { rows, bytes: STEP_BYTES };
         let stored = view.scan(Family::State, rest.clone(), Order::Forward, limit)?;
@@ -65,10 +68,15 @@ pub fn scan(
                 None => merged.remove(&key),
             };
         }
-        if !merged.is_empty() || last.is_none() {
-            return Ok(merged.into_iter().take(rows).collect());
+        for (key, value) in merged {
+            bytes += key.len() + value.len();
+            page.push((key, value));
+            if page.len() == rows || bytes >= STEP_BYTES {
+                return Ok(page);
+            }
         }
-        rest = rest.after(&last.expect("checked above"));
+        let Some(last) = last else { return Ok(page) };
+        rest = rest.after(&last);
     }
 }
 

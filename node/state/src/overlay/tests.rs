@@ -66,6 +66,7 @@ proptest! {
         loop {
             let page = overlay::scan(&rows, &pending, rest.clone(), step).unwrap();
             prop_assert!(page.len() <= step);
+            prop_assert!(scanned.len() % step == 0 || page.is_empty(), "only the last is short");
             let Some((last, _)) = page.last() else { break };
             rest = rest.after(last);
             scanned.extend(page);
