@@ -5,10 +5,12 @@ use std::sync::Arc;
 use kontiki_shards::Tasks;
 use prometheus_client::registry::Registry;
 
+use crate::administration::cleanup;
 use crate::consumers::{gateway, liveness};
-use crate::gauges::Gauges;
+use crate::delivery::ticks;
 use crate::state::Queues;
-use crate::{cleanup, redrive_runner, ticks, transfers};
+use crate::statistics::gauges::Gauges;
+use crate::transfer::{redrive_runner, transfers};
 
 impl Queues {
     /// Starts the background tasks for the queues that this node leads.

@@ -44,4 +44,4 @@ pub use self::router::PublishRouter;
 pub use self::streams::stream_outcomes;
 pub use self::subscribers::{SUBSCRIBER_HEADER, Subscriber};
 pub use self::trace::{Hop, RouteTrace};
-pub use crate::attempt::PublishAttempt;
+pub use crate::writing::attempt::PublishAttempt;

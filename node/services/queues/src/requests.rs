@@ -26,8 +26,8 @@ use crate::messages::message::NewMessage;
 pub use crate::requests::callers::ReplyMessage;
 use crate::requests::guard::RequestGuard;
 pub use crate::requests::mailbox::Mailbox;
-use crate::send::Send;
 use crate::state::Queues;
+use crate::writing::send::Send;
 
 /// Header that identifies a request; also set on a reply that is sent to a queue.
 pub const CORRELATION_ID: &str = "kontiki.correlation-id";

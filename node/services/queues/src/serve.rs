@@ -28,12 +28,12 @@ pub(crate) use self::records::load_local;
 use self::records::{MessageRecords, load, mark_qualified};
 use crate::consumers::change::detached_error;
 use crate::consumers::{ConsumerStats, leader};
-use crate::leased::LeaseGuard;
+use crate::delivery::leased::LeaseGuard;
+use crate::delivery::peek::DeliveryState as PeekedState;
+use crate::delivery::waiter::{Progress, ReceiveWaiter, Turn};
 use crate::lookup::unexpected_reply;
 use crate::messages::webhook::is_link;
-use crate::peek::DeliveryState as PeekedState;
 use crate::state::Queues;
-use crate::waiter::{Progress, ReceiveWaiter, Turn};
 
 /// Maximum number of offsets that one peek scans.
 const PEEKED_OFFSETS_MAX: u64 = 20_000;
@@ -421,8 +421,9 @@ async fn redrives(reading: &ReadContext<'_>, queue: PartitionId) -> Result<ReadO
     let states = reading.states(&[queue.0]).await?;
     states.into_iter().next().ok_or_else(deleted_error)??;
     let damaged = reading.node.raft.damaged_batches();
-    let look =
-        |view: &dyn View, space: Space| crate::redrive_wait::tasks(view, space, queue, &damaged);
+    let look = |view: &dyn View, space: Space| {
+        crate::transfer::redrive_wait::tasks(view, space, queue, &damaged)
+    };
     let tasks = reading.read_confirmed(look).await?;
     reading.check_hosted([queue]).await?;
     Ok(Response::Redrives(tasks).into())

@@ -12,23 +12,23 @@ use kontiki_state::queue::{self, ConsumerWakeup, QueueSettings};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_topics::Topics;
 
-use crate::calls::{SendCall, SettleCall};
 use crate::consumers::attachment::Attachments;
 use crate::consumers::{ConsumerIndex, Consumers, ShardConsumers};
+use crate::delivery::prepared::PreparedLeases;
+use crate::delivery::timers::{PendingWork, QueueTimers};
+use crate::delivery::waiter::Dispatchers;
 use crate::exchanges::compiled::CompiledRoutes;
 use crate::lookup::{find, settings_of};
 use crate::messages::receipt::Ids;
-use crate::metrics::Metrics;
-use crate::outbox::ParkedAccess;
-use crate::pending_calls::PendingCalls;
-use crate::prepared::PreparedLeases;
-use crate::rates::SendRates;
 use crate::requests::callers::Callers;
-use crate::timers::{PendingWork, QueueTimers};
-use crate::traffic::Traffic;
-use crate::trend::Trends;
-use crate::waiter::Dispatchers;
-use crate::writer::Writer;
+use crate::statistics::metrics::Metrics;
+use crate::statistics::traffic::Traffic;
+use crate::statistics::trend::Trends;
+use crate::transfer::outbox::ParkedAccess;
+use crate::writing::calls::{SendCall, SettleCall};
+use crate::writing::pending_calls::PendingCalls;
+use crate::writing::rates::SendRates;
+use crate::writing::writer::Writer;
 
 /// Returns the schema subjects that a user with these roles may read.
 type ReadableSubjects = fn(&Access, &str, &[String]) -> NameFilter;

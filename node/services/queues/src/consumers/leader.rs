@@ -16,14 +16,14 @@ use kontiki_storage::id::PartitionId;
 use tokio::time::{Instant, timeout};
 
 use super::change::{detached_error, submit};
-use crate::cleanup;
+use crate::administration::cleanup;
 use crate::consumers::{
     CONSUMERS_MAX, ConsumerStats, ConsumerTracker, DeleteReason, exclusive_consumer_error,
     in_use_error,
 };
+use crate::delivery::waiter::Identity;
 use crate::messages::message::group_hash;
 use crate::state::Queues;
-use crate::waiter::Identity;
 
 /// The longest wait for the consumers that exclude a new one to send a heartbeat or be detached.
 const DOUBT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -20,15 +20,17 @@ use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_storage::id::TopicId;
 use tokio::time::Instant;
 
-use crate::attempt::{AttemptPosition, PublishAttempt, Unfinished, is_temporary, is_unknown};
-use crate::calls::SendOptions;
 use crate::exchanges::publisher::PublishTicket;
 use crate::exchanges::subscribers::{Diversions, Subscriber};
 use crate::limits::check_count;
 use crate::lookup::{Destination, destination, find, queue_error, unknown_queue};
 use crate::messages::message::{BATCH_BYTES, NewMessage, SendOutcome, bytes_of};
-use crate::send;
 use crate::state::Queues;
+use crate::writing::attempt::{
+    AttemptPosition, PublishAttempt, Unfinished, is_temporary, is_unknown,
+};
+use crate::writing::calls::SendOptions;
+use crate::writing::send;
 
 /// One call sends to as many queues at a time as get this many bytes, within the next two limits.
 const CONCURRENT_BYTES: usize = 8 << 20;

@@ -13,9 +13,9 @@ use kontiki_state::catalog::FeatureLevel;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::attempt::PublishAttempt;
 use crate::exchanges::publish::{Outcome, Publication, Publish};
 use crate::state::Queues;
+use crate::writing::attempt::PublishAttempt;
 
 /// This many of a gateway's batches are not spaced, because the queues space their commands too,
 /// and the two delays would add up.

@@ -9,10 +9,10 @@ use kontiki_shards::{Error, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::{Offset, PartitionId};
 
-use crate::calls::SendOptions;
 use crate::messages::message::{NewMessage, SendOutcome};
 use crate::messages::receipt::Ids;
 use crate::state::Queues;
+use crate::writing::calls::SendOptions;
 
 impl Queues {
     /// Converts messages to the records of a stream, which have no delivery options.

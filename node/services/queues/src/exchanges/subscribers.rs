@@ -14,8 +14,8 @@ use kontiki_storage::id::TopicId;
 
 use crate::exchanges::publish::Publication;
 use crate::messages::message::NewMessage;
-use crate::send::may_be_message_error;
 use crate::state::Queues;
+use crate::writing::send::may_be_message_error;
 
 /// The header of a subscription's dead letter that names the subscribed queue.
 pub const SUBSCRIBER_HEADER: &str = "kontiki.sqs.subscriber";

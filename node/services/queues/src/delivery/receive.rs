@@ -1,0 +1,334 @@
+//! Receives messages: leases them, and reads their records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_records::Header;
+use kontiki_shards::options::bounds;
+use kontiki_shards::wire::PeerRequest as _;
+use kontiki_shards::wire::{self, DeliveredMessage, call};
+use kontiki_shards::{Error, PartitionLocation};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::Grant;
+use kontiki_storage::id::Offset;
+use tokio::time::Instant;
+
+use crate::consumers::attachment::Attachment;
+use crate::consumers::gateway::check_id;
+use crate::delivery::leased::LeaseGuard;
+use crate::delivery::recipient::Recipient;
+use crate::limits::{ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
+use crate::lookup::queue_error;
+use crate::messages::keys::BCC;
+use crate::messages::message::{GROUP, PRIORITY, SENT_AT, group_hash};
+use crate::messages::receipt::Ids;
+use crate::messages::webhook::{self, QUALIFIED};
+use crate::state::Queues;
+
+/// A request for messages.
+#[derive(Debug, Clone, Default)]
+pub struct Receive {
+    /// The queue's name.
+    pub queue: String,
+    /// Maximum number of messages; 1 to [`MESSAGES_MAX`], or 0 to only read ahead, which never
+    /// waits for messages.
+    pub max: u32,
+    /// Lease duration; `None`: the queue's default.
+    pub lease_ms: Option<i64>,
+    /// Maximum time to wait for the first message, at most [`WAIT_MS_MAX`].
+    pub wait_ms: u32,
+    /// The consumer id, at most [`CONSUMER_BYTES_MAX`](crate::CONSUMER_BYTES_MAX) bytes; may be
+    /// empty unless the queue is exclusive or has a single active consumer.
+    pub consumer: String,
+    /// Consumers of a higher priority are served first.
+    pub priority: i32,
+    /// Makes the receive retryable: for five minutes, a retry with this id returns the same
+    /// messages and receipts, if their leases are unchanged. At most [`ID_BYTES_MAX`] bytes; empty
+    /// for no id.
+    pub attempt_id: String,
+    /// Whether to receive without counting as a consumer of the queue, so that the receive cannot
+    /// trigger `auto_delete`.
+    pub unregistered: bool,
+    /// Whether to divide the available messages evenly between this receive and other waiting
+    /// receives of equal priority.
+    pub evenly: bool,
+    /// The number of messages that the consumer can accept in all, at least `max`. If set, the
+    /// consumer must receive again at once while it has credit left. It then keeps its round-robin
+    /// turn between receives, and lower priorities get only messages that exceed its credit.
+    pub credit: Option<u32>,
+    /// The number of messages beyond `max` that the caller can buffer for a few milliseconds. They
+    /// are leased only from a backlog, and if [`QueueSettings::allows_read_ahead`].
+    ///
+    /// [`QueueSettings::allows_read_ahead`]: crate::QueueSettings::allows_read_ahead
+    pub read_ahead: u32,
+    /// Whether the connected consumer receives again at once if it gets fewer than `max` messages.
+    /// The leader can then lease the rest before that receive arrives.
+    pub is_pipelined: bool,
+    /// Whether to return an error, instead of no messages, when the queue has reached its limit of
+    /// leased messages (`in_flight_max`).
+    pub fail_at_limit: bool,
+    /// The connected consumer that receives. Without one, `consumer` is attached until it has been
+    /// idle for the queue's `consumer_timeout_ms`.
+    pub attachment: Option<Arc<Attachment>>,
+    /// The client, as the history of a tracked queue's messages shows it.
+    pub recipient: Recipient,
+    /// Whether the rules of SQS apply: a FIFO queue is served group by group, and a message without
+    /// attempts left is dead-lettered only by the next receive. Ignored below the feature level
+    /// [`SQS_RECEIVES`](FeatureLevel::SQS_RECEIVES).
+    pub is_sqs: bool,
+    /// Whether the caller renews the leases for its client, and releases them as failed if that
+    /// client disconnects. An expiry or another release then uses up no attempt.
+    pub is_renewed: bool,
+}
+
+impl Receive {
+    fn check(&self) -> Result<(), Error> {
+        let Self { max, lease_ms, wait_ms, read_ahead, .. } = *self;
+        if max == 0 && read_ahead == 0 || max as usize > MESSAGES_MAX {
+            return Err(Error::invalid("max_messages", max, &format!("1 to {MESSAGES_MAX}")));
+        }
+        if wait_ms > WAIT_MS_MAX {
+            return Err(Error::invalid("wait_ms", wait_ms, &format!("0 to {WAIT_MS_MAX}")));
+        }
+        if let Some(lease_ms) = lease_ms.filter(|lease| !(1..=604_800_000).contains(lease)) {
+            return Err(Error::invalid("lease_ms", lease_ms, "1 to 604800000 (7 days)"));
+        }
+        Ok(())
+    }
+}
+
+/// A message that was received.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Message {
+    /// The message's id.
+    pub message_id: String,
+    /// Identifies the lease when the message is settled.
+    pub receipt: String,
+    /// The optional key.
+    pub key: Option<Bytes>,
+    /// The body.
+    pub body: Bytes,
+    /// The headers, in order.
+    pub headers: Vec<Header>,
+    /// When the message was stored, in milliseconds since 1970.
+    pub sent_ms: i64,
+    /// Time of the first delivery, in milliseconds since 1970. 0 if there was none, or if an older
+    /// release did not record it.
+    pub first_received_ms: i64,
+    /// Number of deliveries, including this one.
+    pub acquired: u32,
+    /// Number of failed deliveries.
+    pub failed: u32,
+    /// When the lease expires, in milliseconds since 1970 on the cluster's clock.
+    pub lease_until_ms: i64,
+    /// The FIFO group.
+    pub group: String,
+    /// The priority.
+    pub priority: u8,
+}
+
+/// The response to a receive. Dropping it releases its messages.
+struct Leased {
+    delivered: Vec<DeliveredMessage>,
+    records: Vec<kontiki_records::Record>,
+    guard: LeaseGuard,
+}
+
+impl Queues {
+    /// Receives messages as soon as one is available, or returns none after `wait_ms`. The size of
+    /// the response is limited by `broker.queues.receive_bytes_max`.
+    ///
+    /// # Errors
+    /// Fails without leasing anything if the queue is unknown, a field is out of range, a node
+    /// limit is reached, or no leader is found in time. After
+    /// [`Kind::Unknown`](crate::Kind::Unknown), messages may have been leased; they are redelivered
+    /// when their leases expire, or by a connected consumer's next receive.
+    pub async fn receive(self: &Arc<Self>, receive: Receive) -> Result<Vec<Message>, Error> {
+        receive.check()?;
+        let Receive { queue, max, lease_ms, wait_ms, consumer, priority, .. } = receive;
+        let (location, settings) = self.queue(&queue)?;
+        check_id(&consumer, &settings)?;
+        let may_pipeline = self.node.supports(FeatureLevel::PIPELINED_LEASES);
+        if max == 0 && !may_pipeline {
+            return Ok(Vec::new());
+        }
+        let is_pipelined = receive.is_pipelined && may_pipeline && settings.has_spare_attempts();
+        let margin = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
+        let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + margin;
+        let recipient = (settings.track_ms > 0).then(|| receive.recipient.describe(&consumer));
+        let is_sqs = receive.is_sqs && self.node.supports(FeatureLevel::SQS_RECEIVES);
+        let origin_id = webhook::is_link(&consumer).then(|| self.origin_id()).transpose()?;
+        let request = wire::Receive {
+            queue: location.partition.0,
+            max,
+            lease_ms: lease_ms.unwrap_or(0),
+            wait_ms,
+            consumer: (!consumer.is_empty()).then_some(consumer),
+            priority: (priority != 0).then_some(priority),
+            attempt: self.attempt(&receive.attempt_id)?,
+            unregistered: receive.unregistered.then_some(true),
+            evenly: receive.evenly.then_some(true),
+            fail_at_limit: receive.fail_at_limit.then_some(true),
+            sole: receive.attachment.as_ref().and_then(|it| it.is_exclusive.then_some(true)),
+            attachment: None,
+            continues: None,
+            recipient,
+            credit: receive.credit,
+            read_ahead: (receive.read_ahead > 0).then_some(receive.read_ahead),
+            is_sqs: is_sqs.then_some(true),
+            is_renewed: receive.is_renewed.then_some(true),
+            polling_node: (wait_ms > 0 && receive.attachment.is_none()).then_some(self.node.id.0),
+        };
+        // Look up what is needed to build message ids now: the queue may be deleted while the
+        // receive waits.
+        let ids = self.ids(location.partition);
+        let received = match &receive.attachment {
+            None => self.lease(location, request, deadline).await.map(|(leased, _)| Some(leased)),
+            Some(consumer) => {
+                let lease = |identity, continues: Option<bool>| {
+                    let continues = continues.filter(|has_more| *has_more || is_pipelined);
+                    let attachment = Some(identity);
+                    self.lease(
+                        location,
+                        wire::Receive { attachment, continues, ..request },
+                        deadline,
+                    )
+                };
+                self.receive_as(consumer, location, lease).await
+            }
+        };
+        let received = received.map_err(|error| queue_error(&queue, error))?;
+        let Some(Leased { delivered, records, guard }) = received else { return Ok(Vec::new()) };
+        guard.hand_over(|_| true);
+        self.metrics.queue.delivered.inc_by(delivered.len() as u64);
+        self.traffic.add_out(location.topic, records.iter().map(bytes_of).sum());
+        let (all, suffix) =
+            (delivered.iter().zip(records), origin_id.as_deref().map(webhook::suffix));
+        Ok(all.map(|(it, record)| received_message(&ids, it, record, suffix.as_deref())).collect())
+    }
+
+    /// Sends a receive to the queue's leader. Also returns the message that was leased last.
+    async fn lease(
+        &self,
+        location: PartitionLocation,
+        request: wire::Receive,
+        deadline: Instant,
+    ) -> Result<(Leased, Option<DeliveredMessage>), Error> {
+        let request = call::Receive(request).into_message();
+        let (response, payloads) = self.node.read_following(location, request, deadline).await?;
+        let delivered = call::Receive::parse(response)?;
+        let grants = delivered.iter().map(grant).collect();
+        let guard = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
+        let records = records_of(&delivered, &payloads?)?;
+        let last = delivered.iter().max_by_key(|message| message.lease).copied();
+        Ok((Leased { delivered, records, guard }, last))
+    }
+
+    /// Validates and hashes the id that a client sends to make a receive retryable, like SQS's
+    /// `ReceiveRequestAttemptId`.
+    fn attempt(&self, id: &str) -> Result<Option<u64>, Error> {
+        if id.is_empty() {
+            return Ok(None);
+        }
+        if id.len() > ID_BYTES_MAX {
+            let expected = format!("at most {ID_BYTES_MAX} bytes");
+            return Err(Error::invalid("attempt_id", format!("{} bytes", id.len()), &expected));
+        }
+        self.node.validate_level(
+            FeatureLevel::SQS_AMQP,
+            "attempt_id",
+            kontiki_shards::Code::INVALID_FIELD,
+        )?;
+        Ok(Some(group_hash(id)))
+    }
+}
+
+/// Returns the size of a record's key and body.
+fn bytes_of(record: &kontiki_records::Record) -> usize {
+    [&record.key, &record.value].into_iter().flatten().map(Bytes::len).sum()
+}
+
+fn grant(delivered: &DeliveredMessage) -> Grant {
+    Grant {
+        offset: Offset(delivered.offset),
+        lease: delivered.lease,
+        until_ms: delivered.until_ms,
+        acquired: delivered.acquired,
+        failed: delivered.failed,
+        first_ms: delivered.first_ms,
+    }
+}
+
+/// Extracts the record of each delivered message from its batch, decoding each batch once.
+pub(crate) fn records_of(
+    delivered: &[DeliveredMessage],
+    payloads: &[Bytes],
+) -> Result<Vec<kontiki_records::Record>, Error> {
+    let mut decoded: Vec<Vec<kontiki_records::Record>> = Vec::with_capacity(payloads.len());
+    let corrupt = |error: kontiki_records::Error| {
+        Error::internal(format!("failed to decode message: {error}"))
+    };
+    for payload in payloads {
+        let limits = &kontiki_shards::batch::STORED_LIMITS;
+        let batch = kontiki_records::Batch::parse(payload.clone(), limits).map_err(corrupt)?;
+        let records = batch.records(limits).map_err(corrupt)?;
+        decoded.push(records.collect::<Result<_, _>>().map_err(corrupt)?);
+    }
+    let missing = || Error::internal("response is missing the record of a message");
+    delivered
+        .iter()
+        .map(|message| {
+            let batch = decoded.get(message.payload as usize).ok_or_else(missing)?;
+            batch.get(message.number as usize).cloned().ok_or_else(missing)
+        })
+        .collect()
+}
+
+/// Like [`message`]. With the `suffix` of a push link, adds the header with its qualified id.
+fn received_message(
+    ids: &Ids,
+    delivered: &DeliveredMessage,
+    record: kontiki_records::Record,
+    suffix: Option<&str>,
+) -> Message {
+    let qualified = suffix.and_then(|suffix| {
+        let id = ids.message_id(Offset(delivered.offset));
+        webhook::header(&record, &id, delivered.is_qualified == Some(true), suffix)
+    });
+    let mut message = message(ids, delivered, record);
+    if let Some(header) = qualified {
+        message.headers.insert(0, header);
+    }
+    message
+}
+
+pub(crate) fn message(
+    ids: &Ids,
+    delivered: &DeliveredMessage,
+    record: kontiki_records::Record,
+) -> Message {
+    let offset = Offset(delivered.offset);
+    let text =
+        |name| record.headers.last(name).map(|text| String::from_utf8_lossy(&text).into_owned());
+    let group = text(GROUP).unwrap_or_default();
+    let priority = text(PRIORITY).and_then(|text| text.parse().ok()).unwrap_or(0);
+    let sent_ms = text(SENT_AT).and_then(|text| text.parse().ok());
+    let sent_ms: i64 = sent_ms.unwrap_or(delivered.append_time_ms);
+    let skew_ms = sent_ms.saturating_sub(delivered.append_time_ms);
+    let is_shown = |one: &Header| [SENT_AT, BCC, QUALIFIED].iter().all(|it| one.name != *it);
+    Message {
+        message_id: ids.message_id(offset),
+        receipt: ids.receipt(offset, delivered.lease),
+        key: record.key,
+        body: record.value.unwrap_or_default(),
+        headers: record.headers.iter().filter(is_shown).collect(),
+        first_received_ms: delivered.first_ms.map_or(0, |first| first.saturating_add(skew_ms)),
+        sent_ms,
+        acquired: delivered.acquired,
+        failed: delivered.failed,
+        lease_until_ms: delivered.until_ms,
+        group,
+        priority,
+    }
+}

@@ -1,0 +1,54 @@
+//! Finds the origins of dead letters, to which a redrive without an explicit target returns
+//! them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kontiki_shards::{Error, boxed};
+use kontiki_state::catalog::FeatureLevel;
+
+use crate::messages::origin::{first_queue, origin};
+use crate::messages::receipt::offset_of;
+use crate::state::Queues;
+use crate::transfer::redrive::Redrive;
+
+/// Number of messages to read per page.
+const PAGE: u32 = 200;
+
+impl Queues {
+    /// Returns the origins of the first `messages_max` messages in a redrive's queue, and the
+    /// offset after the last of them. `None` if the redrive needs further messages.
+    ///
+    /// # Errors
+    /// Unknown queue, or its leader does not respond in time.
+    #[boxed]
+    pub async fn origins(
+        self: &Arc<Self>,
+        redrive: &Redrive,
+        messages_max: usize,
+    ) -> Result<Option<(BTreeSet<String>, u64)>, Error> {
+        let queue = redrive.queue.as_str();
+        // Earlier levels cannot limit a redrive to the examined messages.
+        let is_bounded = self.node.supports(FeatureLevel::REDRIVE_WAITS)
+            && redrive.filter.is_empty()
+            && (1..=messages_max as u64).contains(&redrive.max);
+        let (mut origins, mut count, mut end, mut next) = (BTreeSet::new(), 0, 0, Some(0));
+        while let Some(from) = next {
+            let page = self.peek(queue, from, PAGE).await?;
+            for (message, _) in &page.messages {
+                count += 1;
+                if count > messages_max {
+                    return Ok(is_bounded.then_some((origins, end)));
+                }
+                origins.extend(origin(&message.headers, queue));
+                // A leader of an earlier release returns the message to its first queue.
+                if !self.node.supports(FeatureLevel::REDRIVE_WAITS) {
+                    origins.extend(first_queue(&message.headers).map(str::to_owned));
+                }
+                end = offset_of(&message.message_id).map_or(end, |offset| offset.0 + 1);
+            }
+            next = page.next;
+        }
+        Ok(Some((origins, end)))
+    }
+}

@@ -1,0 +1,158 @@
+//! Retries moving messages that were set aside because their target queue did not accept them. If
+//! their destination has changed since, they go to the new one.
+
+use std::sync::Arc;
+
+use kontiki_raft::Shard;
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::queue::read::{self as rows, ParkedRow};
+use kontiki_state::queue::{Command, DropReason, ParkedRange, Reply};
+use kontiki_storage::id::PartitionId;
+use tokio::time::Instant;
+
+use crate::limits::STEP_TIMEOUT;
+use crate::state::Queues;
+use crate::transfer::outbox::plan::DeadLetterHeaders;
+use crate::transfer::outbox::{
+    MISSING_TARGET, MessageGroup, NO_ROUTE, OutboxMessage, Source, Step, TransferGoal,
+    TransferRoute, is_gone, is_missing, plan,
+};
+use crate::transfer::redrive_step::finish_cancel;
+use crate::transfer::redrive_wait;
+
+/// How many of a queue's oldest dead letters without a route each retry routes again. RabbitMQ
+/// retries as many.
+const NO_ROUTE_BATCH_MIN: usize = 32;
+
+/// A position in a queue's list of messages to retry for one target queue, which did not accept
+/// them earlier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ParkedCursor {
+    /// The target queue that did not accept the messages.
+    pub(crate) target: PartitionId,
+    /// Position of the next message to retry. All earlier ones are gone.
+    pub(crate) number: u64,
+    /// Maximum number of messages to move in one retry.
+    pub(crate) batch_size: usize,
+}
+
+/// Retries moving the oldest messages that their target queue did not accept earlier. Also returns
+/// the position at which the next retry resumes.
+///
+/// # Errors
+/// The target does not accept the messages yet.
+pub(crate) async fn retry_parked(
+    queues: &Arc<Queues>,
+    shard: &Shard,
+    queue: PartitionId,
+    from: ParkedCursor,
+) -> Result<(Step, u64), Error> {
+    let nothing = (Step::default(), from.number);
+    let Some(source) = Source::of(queues, shard, queue) else { return Ok(nothing) };
+    source.check_unsealed()?;
+    let (view, space) = shard.view();
+    let position = (from.target, from.number);
+    let limit = from.batch_size.max(if from.target == NO_ROUTE { NO_ROUTE_BATCH_MIN } else { 1 });
+    let parked = rows::parked(view.as_ref(), space, queue, position, limit)?;
+    let Some((number, head)) = parked.first().cloned() else { return Ok(nothing) };
+    drop(view);
+    let messages = parked.into_iter().map(|(number, row)| to_message(from.target, number, row));
+    let Some(same) = source.leading_group(messages.collect())? else {
+        // A new leader's catalog may be older than the setting that made this a dead letter.
+        queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
+        if Source::of(queues, shard, queue).is_none_or(|it| it.goal(&head.outgoing).is_some()) {
+            return Ok((Step::done(), number));
+        }
+        source.drop_parked(queues, from.target, number).await?;
+        return Ok((Step::done(), number + 1));
+    };
+    let MessageGroup { goal, edits, messages, kind: (is_manual, renumbered, shared) } = same;
+    // The target may be the source queue itself, when messages are being returned to it.
+    let goal = if from.target == queue { TransferGoal::Back } else { goal };
+    let parked = Some(from.target);
+    let route = TransferRoute { goal, parked, renumbered, shared, edits };
+    let first = source.loadable(&route, &messages);
+    let done = plan::transfer_batch(queues, &source, &route, first, DeadLetterHeaders::Add).await;
+    let refusal = done.as_ref().err().filter(|_| is_manual);
+    let is_cancelled = redrive_wait::is_cancelled(shard, queue, &head.outgoing.transfer, refusal)?;
+    let step = match done {
+        Ok(step) => step,
+        Err(error) if is_cancelled && !source.returns_on_cancel(queues, &route.goal) => {
+            return Box::pin(finish_cancel(queues, shard, queue)).await.and(Err(error));
+        }
+        Err(error) if is_manual && from.target != queue => {
+            let TransferGoal::Queue(name) = &route.goal else { return Err(error) };
+            let returned = if is_cancelled || is_gone(queues, name, &error).await? {
+                &messages[..]
+            } else if error.kind == Kind::Invalid {
+                &messages[..1]
+            } else {
+                return Err(error);
+            };
+            tracing::warn!(
+                queue = source.name, target = name, offset = %head.outgoing.offset, %error,
+                "redrive target is missing or rejects the messages; returning them to the source"
+            );
+            source.park(queues, &route, returned, vec![queue], None).await?
+        }
+        Err(error) if is_missing(&error) => {
+            let has_no_route = error.code == Code::RETURNED;
+            if is_manual || shared || has_no_route || from.target == MISSING_TARGET {
+                return Err(error);
+            }
+            source.park(queues, &route, &messages, vec![MISSING_TARGET], None).await?
+        }
+        // The dead-letter headers may have made the message too large, so retry without them.
+        Err(error) if error.kind == Kind::Invalid => {
+            let head = messages.into_iter().take(1).collect();
+            plan::transfer_batch(queues, &source, &route, head, DeadLetterHeaders::Omit).await?
+        }
+        Err(error) => return Err(error),
+    };
+    Ok((step, number))
+}
+
+/// Converts a row that is parked for `target`. Also returns whether the message was moved by an
+/// operator, is renumbered, and has other targets: messages of one batch agree in these.
+fn to_message(
+    target: PartitionId,
+    number: u64,
+    parked: ParkedRow,
+) -> (OutboxMessage, (bool, bool, bool)) {
+    let ParkedRow { outgoing, sequence, shared } = parked;
+    let is_manual = outgoing.transfer.explicit_target().is_some();
+    // Dead letters without a route are renumbered before they are sent. Grouping them by their
+    // present numbering would hide the later ones from the retry.
+    let sequence = sequence.filter(|_| target != NO_ROUTE);
+    let dedup_number = sequence.unwrap_or(number);
+    let message = OutboxMessage { number, dedup_number, outgoing, history: None };
+    (message, (is_manual, sequence.is_none(), shared.is_some()))
+}
+
+impl Source<'_> {
+    /// Whether a canceled redrive's messages that `goal` has refused can return to this queue.
+    fn returns_on_cancel(&self, queues: &Queues, goal: &TransferGoal) -> bool {
+        let TransferGoal::Queue(target) = goal else { return false };
+        // Returning messages to the end of their queue would change the order of their groups.
+        !self.settings.fifo && !queues.queue(target).is_ok_and(|(_, it)| it.fifo)
+    }
+
+    /// Drops a dead letter that was waiting for a retry, because its queue no longer has a
+    /// dead-letter destination.
+    async fn drop_parked(
+        &self,
+        queues: &Arc<Queues>,
+        target: PartitionId,
+        number: u64,
+    ) -> Result<(), Error> {
+        let parked = Some(ParkedRange { target, first: number });
+        let (queue, dropped) = (self.queue, Some(DropReason::Unroutable));
+        let command = Command::Transferred { queue, through: number, dropped, parked };
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        let reply = queues.node.call_queue(self.shard.id(), command, Vec::new(), deadline).await?;
+        if let Reply::Transferred { removed } = reply {
+            queues.metrics.unroutable_dead_letters.inc_by(removed);
+        }
+        Ok(())
+    }
+}

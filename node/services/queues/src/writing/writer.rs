@@ -1,0 +1,221 @@
+//! Proposes the writes of send calls, and repeats them after a lost response.
+//!
+//! Only a partition's batch task (see `batcher`) may call [`Queues::start_write`], because a
+//! [`WriteOnce`] command supersedes the node's earlier ones for that partition.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all};
+use kontiki_shards::{Admission, Code, Error, Kind, PartitionLocation, ProposeOptions, Retries};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::{
+    Attributes, Command, ConsumerWakeup, Enqueue, EnqueueReply, Predecessor, Reply, Write,
+    WriteOnce,
+};
+use kontiki_state::{partition, shard};
+use tokio::time::{Instant, sleep};
+
+use crate::lookup::{destination, unexpected_reply};
+use crate::state::Queues;
+use crate::writing::calls::SendCall;
+
+/// The pause between the repeats of a command with an unknown outcome.
+const REPEAT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The source of the ids of this process's commands.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    process: [u8; 16],
+    sequence: AtomicU64,
+}
+
+impl Writer {
+    pub(crate) fn new(process: [u8; 16]) -> Self {
+        Self { process, sequence: AtomicU64::new(0) }
+    }
+}
+
+/// The position of a stored batch; `None` if it was spilled.
+pub(crate) type Written = Result<Option<EnqueueReply>, Error>;
+
+/// The result of each write of a command, or the error of the whole command.
+pub(crate) type WriteReply = Result<Vec<Written>, Error>;
+
+/// Writes that have been proposed.
+pub(crate) struct PendingWrite {
+    pub(crate) reply: BoxFuture<'static, WriteReply>,
+    /// The command and its payloads, if the feature level allows repeats.
+    repeatable: Option<(WriteOnce, Vec<Bytes>)>,
+    count: usize,
+}
+
+impl PendingWrite {
+    pub(crate) fn sequence(&self) -> Option<u64> {
+        self.repeatable.as_ref().map(|(command, _)| command.sequence)
+    }
+
+    pub(crate) fn has_predecessor(&self) -> bool {
+        self.repeatable.as_ref().is_some_and(|(command, _)| command.predecessor.is_some())
+    }
+}
+
+impl Queues {
+    /// Proposes the writes of `calls` in order, each with its payload.
+    pub(crate) fn start_write(
+        &self,
+        location: PartitionLocation,
+        writes: Vec<(Write, Bytes)>,
+        calls: &[SendCall],
+        predecessor: Option<Predecessor>,
+    ) -> PendingWrite {
+        let deadline = calls.iter().map(|call| call.deadline).max();
+        let (deadline, count) = (deadline.unwrap_or_else(Instant::now), writes.len());
+        // A gateway that retries for its client has no deadline to meet.
+        let is_retried = calls.iter().any(|call| call.position.is_some());
+        let admission = if is_retried { Admission::Queued } else { Admission::Expiring };
+        let options = ProposeOptions::applied_by(deadline).with_admission(admission);
+        if count == 0 || !self.node.supports(FeatureLevel::IDEMPOTENT_PUBLISH) {
+            let propose = |(write, payload)| self.write_plain(location, write, payload, options);
+            let reply = join_all(writes.into_iter().map(propose)).map(Ok).boxed();
+            return PendingWrite { reply, repeatable: None, count };
+        }
+        let (writes, payloads): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
+        let command = WriteOnce {
+            partition: location.partition,
+            node: self.node.id,
+            process: self.writer.process,
+            sequence: self.writer.sequence.fetch_add(1, Ordering::Relaxed),
+            writes,
+            predecessor,
+        };
+        let reply = self.write_once(location, command.clone(), payloads.clone(), options);
+        PendingWrite { reply, repeatable: Some((command, payloads)), count }
+    }
+
+    fn write_once(
+        &self,
+        location: PartitionLocation,
+        command: WriteOnce,
+        payloads: Vec<Bytes>,
+        options: ProposeOptions,
+    ) -> BoxFuture<'static, WriteReply> {
+        let options = options.with_retries(Retries::Safe);
+        let shard = self.node.shard_of(location.partition, location.shard);
+        let reply =
+            self.node.call_queue_with(shard, Command::WriteOnce(command), payloads, options);
+        Box::pin(reply.map(|reply| {
+            let reply = reply?;
+            let Reply::Written(results) = reply else { return Err(unexpected_reply(&reply)) };
+            Ok(results.into_iter().map(|result| result.map_err(Error::from)).collect())
+        }))
+    }
+
+    /// Returns the result of each write, after repeating the command while that is unknown and a
+    /// caller waits for it. All earlier commands must be finished.
+    pub(crate) async fn finish_write(
+        &self,
+        location: PartitionLocation,
+        write: PendingWrite,
+        mut reply: WriteReply,
+        calls: &[SendCall],
+    ) -> Vec<Written> {
+        while let Some((command, payloads)) = &write.repeatable
+            && reply.as_ref().is_err_and(|error| error.kind == Kind::Unknown)
+            && calls.iter().any(SendCall::awaits_outcome)
+            && !self.node.is_stopping()
+            && destination(&self.node.catalog, location.topic).is_some()
+        {
+            self.fail_expired_sends(location);
+            // The predecessor may have been given up, and would then cause a refusal each time.
+            let command = WriteOnce { predecessor: None, ..command.clone() };
+            let options = ProposeOptions::applied_by(self.node.default_deadline());
+            let options = options.with_admission(Admission::Queued);
+            // The failure of a repeat says nothing about the first proposal.
+            match self.write_once(location, command, payloads.clone(), options).await {
+                Ok(repeated) => reply = Ok(repeated),
+                Err(error) if error.code == Code::SHARD_HALTED => break,
+                Err(_) => sleep(REPEAT_PAUSE).await,
+            }
+        }
+        reply.unwrap_or_else(|error| vec![Err(error); write.count])
+    }
+
+    /// Fails the buffered sends whose deadline has passed, so that they free their memory while the
+    /// command ahead of them is being repeated.
+    fn fail_expired_sends(&self, location: PartitionLocation) {
+        let now = Instant::now();
+        let is_expired = |call: &SendCall| call.deadline <= now || self.node.is_isolated();
+        let expired = self.sends.lock().take_if(location.partition, is_expired);
+        for call in expired {
+            call.respond(self, location, Err(&self.node.router.no_leader(location.shard)), 0);
+        }
+    }
+
+    /// Proposes a write as a command that all releases know. Its order in the shard is fixed when
+    /// this function returns.
+    fn write_plain(
+        &self,
+        location: PartitionLocation,
+        write: Write,
+        payload: Bytes,
+        mut options: ProposeOptions,
+    ) -> impl Future<Output = Written> + Send + use<> {
+        let command: shard::Command = match write {
+            Write::Enqueue(enqueue) => {
+                options.retries = self.plain_retries(&enqueue, options.deadline);
+                options.brings =
+                    Some(ConsumerWakeup::Messages(enqueue.queue, enqueue.header.record_count));
+                Command::Enqueue(enqueue).into()
+            }
+            Write::Spill(enqueue) => Command::Spill(enqueue).into(),
+            Write::Append { append, .. } => self.node.append_command(append).into(),
+        };
+        let reply = self.node.call(location.shard, command.encode(), vec![payload], options);
+        async move {
+            match reply.await {
+                Ok(shard::Reply::Queue(Reply::Enqueued(enqueued))) => Ok(Some(enqueued)),
+                Ok(shard::Reply::Queue(Reply::Diverted { .. })) => Ok(None),
+                Ok(shard::Reply::Partition(partition::Reply::Appended(at))) => Ok(Some(at.into())),
+                Ok(other) => Err(unexpected(&other)),
+                Err(error) => Err(error),
+            }
+        }
+    }
+
+    /// Returns whether a plain `Enqueue` may be retried. It may if every message has a
+    /// deduplication id, and the queue remembers those ids until `deadline`.
+    fn plain_retries(&self, enqueue: &Enqueue, deadline: Instant) -> Retries {
+        let Enqueue { queue, header, attributes, .. } = enqueue;
+        let known = |one: &Attributes| one.deduplication.is_some();
+        if attributes.len() < header.record_count as usize || !attributes.iter().all(known) {
+            return Retries::Unsafe;
+        }
+        let window_ms = self.queue_settings(*queue).map_or(0, |set| set.deduplication_window_ms);
+        let window = Duration::from_millis(u64::try_from(window_ms).unwrap_or(0));
+        let left = deadline.saturating_duration_since(Instant::now());
+        if left <= window { Retries::Safe } else { Retries::Unsafe }
+    }
+}
+
+/// Proposes one write for each call, in order. Returns the result of each.
+pub(crate) async fn write_each(
+    queues: &Queues,
+    location: PartitionLocation,
+    calls: &[SendCall],
+    build: impl Fn(&SendCall) -> Result<(Write, Bytes), Error>,
+) -> Vec<Written> {
+    let mut writes = Vec::new();
+    let built: Vec<_> = calls.iter().map(|call| build(call).map(|it| writes.push(it))).collect();
+    let mut write = queues.start_write(location, writes, calls, None);
+    let reply = (&mut write.reply).await;
+    let mut written = queues.finish_write(location, write, reply, calls).await.into_iter();
+    let mut next = |()| written.next().expect("each write has a result");
+    built.into_iter().map(|built| built.and_then(&mut next)).collect()
+}
+
+fn unexpected(reply: &shard::Reply) -> Error {
+    Error::internal(format!("unexpected reply to a write: {reply:?}"))
+}
