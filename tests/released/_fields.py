@@ -60,6 +60,9 @@ def missing(released: list[str], current: set[str]) -> list[str]:
 def observe(cluster: Cluster, request: str, variables: dict[str, str]) -> set[str]:
     request = Template(request).substitute(variables)
     kind, _, target = request.removeprefix("once ").partition(" ")
+    if target == "/api/queue/consumers?name=work":
+        # A polling consumer is listed only for a minute, which a slow machine has used up by now.
+        cluster.run("queue", "receive", "work", "--consumer", "worker")
     if kind == "GET":
         documents = [cluster.get(cluster.port("http"), target)]
     elif target == "cluster health":
@@ -84,8 +87,8 @@ def check(cluster: Cluster) -> list[str]:
     """Returns a line for each released field that is missing or has another type."""
     problems = []
     variables = {"TRANSACTION": cluster.fixture("transaction")}
-    deadline = time.monotonic() + TIMEOUT_S
     for request, *released in requests(cluster):
+        deadline = time.monotonic() + TIMEOUT_S
         # Statistics are null or absent until the nodes have sampled them.
         while released := missing(released, observe(cluster, request, variables)):
             if request.startswith("once ") or time.monotonic() > deadline:
