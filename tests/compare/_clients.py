@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 
 from _clusters import Cluster
 from _delays import Delays
@@ -18,6 +19,10 @@ from harness import Failure, Word
 
 CLIENT = CACHE / "target/release/kontiki-compare"
 SAMPLE_TIMEOUT_S = 300
+# The seconds of a steady workload in which its clients still connect.
+SKIPPED_SECONDS = 3
+# A second's deliveries, and their median and 99th percentile in microseconds.
+SECOND = re.compile(r"time [\d.]+ s.*received: (\d+) msg/s.*?consumer latency: \d+/(\d+)/.*?/.*?/(\d+)")
 NAMES = (f"compare-{number}" for number in itertools.count())
 
 
@@ -143,14 +148,18 @@ def run_library(
 class JavaTools:
     """The peers' own tools. Each stays in one JVM, so that it needs to warm up only once."""
 
-    ARTIFACTS = {"ProducerPerformance": KAFKA_TOOLS, "PerfTest": PERF_TEST}
+    ARTIFACTS = {"ProducerPerformance": KAFKA_TOOLS, "PerfTest": PERF_TEST, "KeyedRecords": KAFKA_TOOLS}
 
     def __init__(self) -> None:
         self.programs: dict[str, Program] = {}
 
+    @staticmethod
+    def source(tool: str) -> str:
+        return f"{tool}.java" if tool == "KeyedRecords" else f"Repeat{tool}.java"
+
     @classmethod
     def lint(cls) -> None:
-        sources = {f"Repeat{tool}.java": it for tool, it in cls.ARTIFACTS.items()}
+        sources = {cls.source(tool): it for tool, it in cls.ARTIFACTS.items()}
         for name, artifacts in (sources | {"Consumers.java": KAFKA_TOOLS}).items():
             program, *class_path = java(artifacts)
             options = [
@@ -183,11 +192,51 @@ class JavaTools:
                 output += line
             raise Failure(f"{tool} failed:\n{output[-2000:]}")
 
-    def run(self, tool: str, cluster: Cluster, load: Mapping[str, int]) -> Sample:
+    def start(self, tool: str) -> Program:
         if tool not in self.programs or self.programs[tool].child.poll() is not None:
-            command = *java(self.ARTIFACTS[tool]), HERE / f"Repeat{tool}.java"
-            self.programs[tool] = Program(*command)
+            self.programs[tool] = Program(*java(self.ARTIFACTS[tool]), HERE / self.source(tool))
             self.call(tool, "")
+        return self.programs[tool]
+
+    def run_steady(
+        self,
+        tool: str,
+        cluster: Cluster,
+        arguments: str,
+        load: Mapping[str, int],
+        delays: Delays | None,
+    ) -> Sample:
+        """Runs a workload for a fixed time. A latency is the median of those of its seconds."""
+        program, name = self.start(tool), next(NAMES)
+        last = max(load["ms"] // 1000, SKIPPED_SECONDS + 1)
+        if tool == "PerfTest":
+            uris = ",".join(f"amqp://{it}" for it in cluster.addresses("amqp").split(","))
+            words = f"--uris {uris} --time {last + 1} {arguments.replace('NAME', name)}"
+        else:
+            words = f"{cluster.addresses('kafka')} {name} {last} {arguments}"
+        meter = Meter(cluster.node_pids, program.child.pid, delays)
+        seconds: list[list[int]] = []
+        with program.lines() as lines:
+            program.tell(words)
+            output = ""
+            for line in itertools.takewhile(lambda it: it != "done\n", lines):
+                output += line
+                if len(seconds) < last and (found := SECOND.search(line)):
+                    seconds.append([int(it) for it in found.groups()])
+                    if len(seconds) == SKIPPED_SECONDS:
+                        meter.start()
+                    if len(seconds) == last:
+                        rates = [it[0] for it in seconds[SKIPPED_SECONDS:]]
+                        meter.end(sum(rates), len(rates))
+        if len(seconds) < last:
+            raise Failure(f"{tool} did not report {last} seconds:\n{output[-2000:]}")
+        for number in range(1, load.get("queues", 0) + 1):
+            run(*client_command(cluster, "amqp", f"{name}-{number}", "discard", {}))
+        p50, p99 = (median(it[at] for it in seconds[SKIPPED_SECONDS:]) / 1000 for at in (1, 2))
+        return meter.sample(p50=p50, p99=p99)
+
+    def run(self, tool: str, cluster: Cluster, load: Mapping[str, int]) -> Sample:
+        self.start(tool)
         name, count = next(NAMES), load["count"]
         if tool == "PerfTest":
             protocol, pattern = "amqp", r"receiving rate avg: (\d+) msg/s"

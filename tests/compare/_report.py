@@ -52,7 +52,8 @@ def comparisons(row: Row, figure: str, samples: Samples) -> Iterator[list[str]]:
 
     if not (ours := figures(row.name, "kontiki")):
         return
-    peers = [*row.peers.items(), ("other", 1)]
+    own_target = row.p99_target if figure == "p99" else None
+    peers = [*((it, own_target or target) for it, target in row.peers.items()), ("other", 1)]
     others = [(TITLES[it], figures(row.name, it), target) for it, target in peers]
     if row.baseline:
         name, limit = row.baseline

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 SAMPLE_MS = 2000
+STEADY_MS = 10_000
 KAFKAS = {"kafka": None, "kafka-fsync": None}
 DURABLE_QUEUES = {"rabbitmq": None, "nats-sync": None}
 
@@ -23,6 +24,10 @@ class Row:
     figures: tuple[str, ...] = ("rate",)
     # Another row of Kontiki to compare with, and the target.
     baseline: tuple[str, float] | None = None
+    # The Java tool's arguments for a workload that runs for a fixed time. NAME is its object.
+    arguments: str = ""
+    # The target for the 99th percentile, if it differs from that in `peers`.
+    p99_target: float | None = None
 
 
 def produce(
@@ -37,6 +42,16 @@ def drain(name: str, title: str, peers: Mapping[str, float | None], **load: int)
     return Row(name, f"drain {title}: messages/s", "amqp", "drain", load, peers)
 
 
+def queues(name: str, title: str, count: int, arguments: str, size: int = 1024) -> Row:
+    """Returns a workload of PerfTest whose clients use all three nodes."""
+    pattern = f"--queue-pattern NAME-%d --queue-pattern-from 1 --queue-pattern-to {count}"
+    arguments = f"--quorum-queue {pattern} --size {size} --confirm 10 {arguments}"
+    title, load = f"{title}, publish to delivery: {{}} ms", {"queues": count, "ms": STEADY_MS}
+    row = Row(name, title, "amqp", "PerfTest", load, {"rabbitmq": 1}, ("p50", "p99"))
+    return replace(row, arguments=arguments, p99_target=1.2)
+
+
+EACH_TWICE = "--rate 2 --producer-random-start-delay 1 --qos 10"
 LIGHT_LOAD = {"rate": 1000, "window": 250, "ms": SAMPLE_MS}
 TOPIC_LOAD = {"rate": 5000, "ms": 3000}
 # `memory` is first, so that it measures new clusters.
@@ -117,6 +132,36 @@ ROWS = [
         {"count": 20_000, "window": 250, "bytes": 1024},
         {"rabbitmq": None},
     ),
+    queues("queues-200", "200 queues, 400/s in all", 200, f"-x 200 -y 200 {EACH_TWICE}"),
+    queues(
+        "queues-16kb",
+        "50 queues, 100/s of 16 kB in all",
+        50,
+        f"-x 50 -y 50 {EACH_TWICE}",
+        size=16_000,
+    ),
+    queues(
+        "workers-100",
+        "100 workers with prefetch 1, 500/s",
+        1,
+        "-x 10 -y 100 --rate 50 --qos 1 --consumer-latency 50000",
+    ),
+    queues(
+        "fanout-30",
+        "fan-out to 30 queues, 30/s",
+        30,
+        "--exchange NAME --type fanout -x 1 -y 30 --rate 30 --qos 50",
+    ),
+    Row(
+        "partitions-100",
+        "100 partitions at 3,000/s, Java's defaults, produce to consume: {} ms",
+        "kafka",
+        "KeyedRecords",
+        {"ms": STEADY_MS},
+        {"kafka": None},
+        ("p50", "p99"),
+        arguments="100 3000",
+    ),
     Row(
         "topic-latency",
         "topic at 5,000/s, produce to consume: {} ms",
@@ -159,7 +204,8 @@ def delayed(name: str, peers: Mapping[str, float | None]) -> Row:
         # The Java client's limit. Kafka serves a connection's requests one at a time, so without
         # a limit, librdkafka would queue small batches for seconds instead of filling them.
         row = replace(row, load={**row.load, "requests": 5})
-    return replace(row, peers=peers, figures=("p50", "p99") if "{}" in row.title else row.figures)
+    figures = ("p50", "p99") if "{}" in row.title else row.figures
+    return replace(row, peers=peers, figures=figures, p99_target=None)
 
 
 QUEUE_LATENCY_TARGETS = {"rabbitmq": 1, "nats-sync": 1}
@@ -173,6 +219,8 @@ DELAYED_ROWS = [
     drain("drain-1", "400, prefetch 1", QUEUE_RATE_TARGETS, count=400, window=1),
     delayed("drain-10", QUEUE_RATE_TARGETS),
     drain("drain-250", "20,000, prefetch 250", QUEUE_RATE_TARGETS, count=20_000, window=250),
+    delayed("queues-200", {"rabbitmq": 0.7}),
+    delayed("workers-100", {"rabbitmq": 1}),
     delayed("topic-latency", KAFKAS | {"kafka-fsync": 1}),
     delayed("produce-64", KAFKAS | {"kafka-fsync": 2}),
     delayed("produce-8192", KAFKAS | {"kafka-fsync": 2}),

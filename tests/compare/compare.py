@@ -118,6 +118,8 @@ class Comparison:
         load = {**row.load, "fsync": int(system == "kafka-fsync")}
         for key in load.keys() & {"ms", "count"}:
             load[key] = max(1, round(load[key] * scale * self.options.scale))
+        if row.arguments:
+            return self.tools.run_steady(row.workload, cluster, row.arguments, load, self.delays)
         if row.workload in JavaTools.ARTIFACTS:
             return self.tools.run(row.workload, cluster, load)
         protocol = "nats" if isinstance(cluster, Nats) else row.protocol

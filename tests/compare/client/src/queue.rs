@@ -80,12 +80,13 @@ pub async fn run<Q: Queue>(queue: Q, workload: &str, load: &Load) -> Result<()> 
             Q::unsubscribe(consumer).await?;
             expect_depth(&queue, 0).await?;
         }
-        // These two enclose the run of another tool.
+        // These enclose the run of another tool.
         "create" => return Ok(()),
         "delete" => expect_depth(&queue, 0).await?,
+        "discard" => {}
         _ => bail!(
-            "unknown workload {workload}: use produce, probe, confirm, drain, latency, create \
-             or delete"
+            "unknown workload {workload}: use produce, probe, confirm, drain, latency, create, \
+             delete or discard"
         ),
     }
     queue.delete().await
