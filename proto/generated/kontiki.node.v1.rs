@@ -419,6 +419,9 @@ pub struct ProposeRequest {
     /// Older nodes ignore it.
     #[prost(uint32, tag = "11")]
     pub expiry_ms: u32,
+    /// The command may wait this long for another one, whose entry it shares. Older nodes ignore it.
+    #[prost(uint32, tag = "12")]
+    pub defer_ms: u32,
     /// A hint that the command may make a queue's messages deliverable. The leader can then lease them
     /// to waiting consumers right away, without first waiting for the command to commit.
     #[prost(oneof = "propose_request::Brings", tags = "7, 8")]
@@ -447,6 +450,9 @@ pub struct ProposeResponse {
     pub failure: ::core::option::Option<Failure>,
     #[prost(bytes = "bytes", tag = "3")]
     pub reply: ::prost::bytes::Bytes,
+    /// Whether the leader's commits are mostly CPU time. Not set by older nodes.
+    #[prost(bool, tag = "4")]
+    pub has_short_commits: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadRequest {
@@ -467,6 +473,44 @@ pub struct ReadResponse {
     /// Encoded record batches that the response refers to.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub payloads: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumeRequest {
+    /// Identifies the receive within the stream.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Set in the first request of a receive.
+    #[prost(message, optional, tag = "2")]
+    pub read: ::core::option::Option<ReadRequest>,
+    /// Replaces the receive's credit. Without one, the receive is canceled.
+    #[prost(message, optional, tag = "3")]
+    pub credit: ::core::option::Option<Credit>,
+}
+/// All numbers count from the start of the receive, so that a later credit can replace an unsent one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Credit {
+    /// The number of messages that the leader may deliver. A lower one withdraws credit.
+    #[prost(uint64, tag = "1")]
+    pub limit: u64,
+    /// The number of further messages that it may add from a deep backlog.
+    #[prost(uint32, tag = "2")]
+    pub read_ahead: u32,
+    /// An increase asks for one delivery of such messages, which may be empty.
+    #[prost(uint64, tag = "3")]
+    pub refills: u64,
+    /// The size of the deliveries that the consumer has taken.
+    #[prost(uint64, tag = "4")]
+    pub taken_bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumeResponse {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(message, optional, tag = "2")]
+    pub read: ::core::option::Option<ReadResponse>,
+    /// Whether this is the result of the receive, instead of a delivery.
+    #[prost(bool, tag = "3")]
+    pub is_last: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarrierRequest {
@@ -2208,6 +2252,32 @@ pub mod peer_client {
             let request = methods::read.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+        /// Carries all standing receives of the caller: their credit, and their deliveries. From feature
+        /// level 11 on.
+        pub async fn consume(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ConsumeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ConsumeResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Peer/Consume",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Consume"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Confirms a shard's leadership and returns the leader's applied index. A replica that has
         /// reached this index can serve an up-to-date read.
         pub async fn barrier(
@@ -2500,6 +2570,18 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ReadRequest>,
         ) -> impl Future<Output = std::result::Result<tonic::Response<super::ReadResponse>, tonic::Status>> + std::marker::Send;
+        /// Server streaming response type for the Consume method.
+        type ConsumeStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ConsumeResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Carries all standing receives of the caller: their credit, and their deliveries. From feature
+        /// level 11 on.
+        fn consume(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ConsumeStream>, tonic::Status>> + std::marker::Send;
         /// Confirms a shard's leadership and returns the leader's applied index. A replica that has
         /// reached this index can serve an up-to-date read.
         fn barrier(
@@ -2793,6 +2875,52 @@ pub mod peer_server {
                             erased_response(call.await)
                         })
                     })
+                }
+                "/kontiki.node.v1.Peer/Consume" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConsumeSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::StreamingService<super::ConsumeRequest>
+                    for ConsumeSvc<T> {
+                        type Response = super::ConsumeResponse;
+                        type ResponseStream = T::ConsumeStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ConsumeRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::consume(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConsumeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
                 "/kontiki.node.v1.Peer/Barrier" => {
                     server.serve(req, decode::<super::BarrierRequest>, |inner, request| {

@@ -4,6 +4,7 @@
 //! All shards of a node share one committer (group commit), one memory budget for recent entries,
 //! and one link to every peer. No openraft type is visible outside this crate.
 
+pub mod batching;
 mod clocks;
 mod codec;
 mod committer;
@@ -67,4 +68,4 @@ pub use self::node::{RaftNode, RaftNodeConfig, Suspension};
 pub use self::options::{InvalidOption, Options, PEER_WINDOW_BYTES, SHORT_COMMIT};
 pub use self::probe::{AppliedEntry, NoProbe, Probe};
 pub use self::replica::ApplyLock;
-pub use self::shard::{Applied, Expiry, Pending, Role, Sequence, Shard, Status};
+pub use self::shard::{Applied, Expiry, Pending, Role, Sequence, Shard, Status, Timing};

@@ -7,16 +7,17 @@ use kontiki_cluster::backup::part_to_wire;
 use kontiki_proto::node::peer_server::Peer;
 use kontiki_proto::node::{
     ActivityPart, ActivityRequest, BarrierRequest, BarrierResponse, CloseConnectionRequest,
-    CloseConnectionResponse, ConnectionQuery, ConnectionReport, ControlShardRequest,
-    ControlShardResponse, CopyPart, DiskState, Failure, FoundRequest, FoundResponse,
-    GatewayMessage, HistoryRequest, HistoryResponse, HoldShardsRequest, HoldShardsResponse,
-    IdentifyRequest, IdentifyResponse, InviteRequest, InviteResponse, JoinRequest, JoinResponse,
-    KeepCopiesRequest, KeepCopiesResponse, PassReplyRequest, PassReplyResponse, ProposeRequest,
-    ProposeResponse, ReadCopyRequest, ReadRequest, ReadResponse, ReleaseShardsRequest,
-    ReleaseShardsResponse, StatusRequest, StatusResponse, SubscriptionsRequest,
-    SubscriptionsResponse,
+    CloseConnectionResponse, ConnectionQuery, ConnectionReport, ConsumeRequest, ConsumeResponse,
+    ControlShardRequest, ControlShardResponse, CopyPart, DiskState, Failure, FoundRequest,
+    FoundResponse, GatewayMessage, HistoryRequest, HistoryResponse, HoldShardsRequest,
+    HoldShardsResponse, IdentifyRequest, IdentifyResponse, InviteRequest, InviteResponse,
+    JoinRequest, JoinResponse, KeepCopiesRequest, KeepCopiesResponse, PassReplyRequest,
+    PassReplyResponse, ProposeRequest, ProposeResponse, ReadCopyRequest, ReadRequest, ReadResponse,
+    ReleaseShardsRequest, ReleaseShardsResponse, StatusRequest, StatusResponse,
+    SubscriptionsRequest, SubscriptionsResponse,
 };
 use kontiki_shards::Error;
+use kontiki_shards::batching::batched;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -81,12 +82,24 @@ impl Peer for PeerService {
     ) -> Result<Response<Self::ProposeStreamStream>, Status> {
         let (sender, receiver) = mpsc::channel(64);
         let task = Arc::clone(self.0.node()).serve_proposals(request.into_inner(), sender);
-        self.0.node().spawn("forwarded proposals", task);
+        self.0.node().spawn("forwarded proposals", batched(Box::pin(task)));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<ReadResponse>, Status> {
         Ok(Response::new(self.0.node().serve_read(request.into_inner()).await))
+    }
+
+    type ConsumeStream = ReceiverStream<Result<ConsumeResponse, Status>>;
+
+    async fn consume(
+        &self,
+        request: Request<Streaming<ConsumeRequest>>,
+    ) -> Result<Response<Self::ConsumeStream>, Status> {
+        let (sender, receiver) = mpsc::channel(64);
+        let task = Arc::clone(self.0.node()).serve_consumers(request.into_inner(), sender);
+        self.0.node().spawn("forwarded consumers", task);
+        Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
     async fn barrier(

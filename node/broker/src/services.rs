@@ -12,7 +12,7 @@ use kontiki_queues::{QueueRequest, Queues};
 use kontiki_raft::Shard;
 use kontiki_schemas::Schemas;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::wire::Request;
+use kontiki_shards::wire::{Request, Response};
 use kontiki_shards::{Error, Node, ReadHandler};
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_topics::Topics;
@@ -104,9 +104,7 @@ impl ReadHandler for Services {
                 }
                 Request::CopiedRanges(it) => return Topics::copied_ranges(&reading, &it).await,
                 Request::Receive(receive) => QueueRequest::Receive(receive),
-                Request::AwaitDeliveries { queue, messages, wait_ms } => {
-                    QueueRequest::AwaitDeliveries { queue: PartitionId(queue), messages, wait_ms }
-                }
+                Request::AwaitDeliveries { .. } => return Ok(Response::Recorded.into()),
                 Request::Peek(peek) => QueueRequest::Peek(peek),
                 Request::Queues(ids) => QueueRequest::Counts(ids),
                 Request::Redrives(queue) => QueueRequest::Redrives(PartitionId(queue)),

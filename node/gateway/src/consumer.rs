@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 /// Maximum credit of a consumer, and maximum number of its unsettled messages.
 pub const CREDIT_MAX: u32 = 10_000;
-/// Maximum number of messages per receive, unless the queue has a deep backlog.
+/// Maximum number of messages per receive, unless its credit stands.
 pub const RECEIVE_MESSAGES_MAX: u32 = 256;
 /// Maximum number of in-flight settle calls.
 pub const SETTLE_CALLS_MAX: usize = 256;
@@ -179,6 +179,9 @@ impl<Q: QueueOperations> Consumer<Q> {
             return Err(Error::invalid("credit", all, &expected));
         }
         self.credit = all;
+        if more > 0 && self.receiving.is_some() {
+            self.attachment.set_credit(all.min(self.capacity()));
+        }
         Ok(())
     }
 
@@ -281,8 +284,8 @@ impl<Q: QueueOperations> Consumer<Q> {
         let receive = Receive {
             queue: queue.clone(),
             max,
-            read_ahead: wanted - max,
-            is_pipelined: true,
+            credit: Some(wanted),
+            is_standing: true,
             lease_ms: self.lease_ms,
             wait_ms: staggered_wait_ms(id, WAIT_MS_MAX),
             consumer: id.clone(),

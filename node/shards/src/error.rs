@@ -260,7 +260,8 @@ impl Error {
     /// Whether the request was not applied because there was no working leader. The node retries
     /// such errors itself. It passes other retryable errors, such as a full disk, to the client as
     /// backpressure.
-    pub(crate) fn is_failover(&self) -> bool {
+    #[must_use]
+    pub fn is_failover(&self) -> bool {
         let codes = [
             Code::NO_LEADER,
             Code::NO_QUORUM,

@@ -9,6 +9,7 @@
 //! * `node`: startup and shutdown; `serving`: sending clients elsewhere
 //! * `commands`: proposing commands
 //! * [`wire`]: read requests between nodes; `read`: sending them; [`leader_read`]: serving them
+//! * [`standing`]: receives that keep their credit, and have many responses
 //! * `route`: ordered delivery to a shard's leader, across leader changes
 //! * `serve`: handlers for the proposals and reads of other nodes
 //! * `machine`, `catalog`, `hub`: the replicas' state machines, and change notifications
@@ -62,6 +63,7 @@ mod retry;
 mod route;
 mod serve;
 mod serving;
+pub mod standing;
 mod tasks;
 pub mod trace;
 pub mod validation;
@@ -71,6 +73,7 @@ pub mod wire;
 mod write_window;
 
 pub use kontiki_boxed::boxed;
+pub use kontiki_raft::batching;
 
 pub use self::backoff::Backoff;
 pub use self::budget::{Budget, Share};

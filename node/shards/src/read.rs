@@ -12,10 +12,12 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::boxed;
+use crate::catalog::PartitionLocation;
 use crate::error::Error;
 use crate::node::Node;
 use crate::route::{ProposeOptions, Retries, Routing};
-use crate::wire::{PeerRequest, Request, Response};
+use crate::standing::Inbox;
+use crate::wire::{PeerRequest, Receive, Request, Response};
 
 /// Serves reads of the shards that this node leads, by dispatching them to the services.
 pub trait ReadHandler: Send + Sync {
@@ -126,23 +128,38 @@ impl Node {
             }),
         };
         let ReadOutput { response, payloads } = output;
-        let payloads = if here { Ok(payloads) } else { self.charge_payloads(&response, payloads) };
+        // A page of events can wait for a stalled subscriber indefinitely.
+        let is_lasting = matches!(response, Response::Events(_));
+        let payloads = if here { Ok(payloads) } else { self.charge_payloads(payloads, is_lasting) };
         Ok((response, payloads))
     }
 
+    /// Starts a [standing receive](crate::standing) with the credit that `request` reports.
+    pub fn open_receive(
+        self: &Arc<Self>,
+        location: PartitionLocation,
+        request: Receive,
+        deadline: Instant,
+    ) -> Inbox {
+        let limit = request.credit.unwrap_or(request.max).into();
+        let (node, charging) = (Arc::clone(self), Arc::clone(self));
+        let (inbox, sender) =
+            Inbox::new(limit, Arc::new(move |it| charging.charge_payloads(it, false)));
+        let request = Request::Receive(Receive { deliveries: Some(sender.clone()), ..request });
+        self.spawn("standing receive", async move {
+            sender.report(pin!(node.read_following(location, request, deadline))).await;
+        });
+        inbox
+    }
+
     /// Counts payloads received from another node against this node's memory budget for reads.
-    fn charge_payloads(
-        &self,
-        response: &Response,
-        payloads: Vec<Bytes>,
-    ) -> Result<Vec<Bytes>, Error> {
+    fn charge_payloads(&self, payloads: Vec<Bytes>, is_lasting: bool) -> Result<Vec<Bytes>, Error> {
         if payloads.is_empty() {
             return Ok(payloads);
         }
         let share =
             self.reads.reserve(payloads.iter().map(|payload| payload.len() as u64).sum())?;
-        if matches!(response, Response::Events(_)) {
-            // A page can wait for a stalled subscriber indefinitely.
+        if is_lasting {
             return Ok(payloads.into_iter().map(|it| self.reads.attach_memory(it)).collect());
         }
         Ok(payloads.into_iter().map(|payload| share.attach(payload)).collect())

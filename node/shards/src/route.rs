@@ -12,6 +12,7 @@
 mod admission;
 mod cadence;
 mod connections;
+mod consume;
 mod leaders;
 mod link;
 mod pipeline;
@@ -37,6 +38,7 @@ use tokio::time::Instant;
 pub use self::admission::Admission;
 use self::admission::Backlog;
 use self::connections::{Connection, Connections};
+use self::consume::ConsumeStreams;
 use self::link::Peers;
 use self::pipeline::Pipeline;
 pub use self::proposal::ProposalFuture;
@@ -78,14 +80,16 @@ pub struct ProposeOptions {
     pub quorum_deadline: Instant,
     /// The treatment of a proposal while its shard is overloaded.
     pub admission: Admission,
+    /// If set, the leader may keep the command until then, so that it needs no entry of its own.
+    pub deferred_until: Option<Instant>,
 }
 
 impl ProposeOptions {
     /// Returns the default options: forward to the leader, and wait until the command is applied.
     pub fn applied_by(deadline: Instant) -> Self {
         let (routing, brings, retries) = (Routing::Forward, None, Retries::Unsafe);
-        let admission = Admission::Immediate;
-        Self { deadline, routing, brings, retries, quorum_deadline: deadline, admission }
+        let (admission, quorum_deadline, deferred_until) = (Admission::Immediate, deadline, None);
+        Self { deadline, routing, brings, retries, quorum_deadline, admission, deferred_until }
     }
 
     /// Sets the treatment of the proposal while its shard is overloaded.
@@ -130,6 +134,7 @@ struct Inner {
     sender: u64,
     peers: Peers,
     connections: Connections,
+    consume_streams: ConsumeStreams,
     /// The last known leaders of the shards that have no local replica.
     hints: watch::Sender<BTreeMap<ShardId, NodeId>>,
     quorums: Quorums,
@@ -167,6 +172,7 @@ impl Router {
             pipelines: RwLock::default(),
             sender: u64::from_be_bytes(sender),
             peers: Peers::default(),
+            consume_streams: ConsumeStreams::default(),
             hints: watch::Sender::default(),
             quorums: Quorums::default(),
             stopping: AtomicBool::new(false),

@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_proto::node::{
-    BarrierRequest, BarrierResponse, Failure, ProposeRequest, ProposeResponse, ReadRequest,
-    ReadResponse, propose_request,
+    BarrierRequest, BarrierResponse, ConsumeRequest, ConsumeResponse, Failure, ProposeRequest,
+    ProposeResponse, ReadRequest, ReadResponse, propose_request,
 };
-use kontiki_raft::Expiry;
+use kontiki_raft::{Expiry, Timing};
 use kontiki_state::queue::{self, ConsumerWakeup};
 use kontiki_state::shard::{self, Envelope};
 use kontiki_storage::id::{NodeId, PartitionId, ShardId};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
@@ -23,6 +22,7 @@ use crate::boxed;
 use crate::error::{Code, Error, Kind};
 use crate::node::Node;
 use crate::read::ReadOutput;
+use crate::standing::{DeliverySender, ResponseSender};
 use crate::wire::Request;
 
 impl Node {
@@ -64,9 +64,47 @@ impl Node {
 
     /// Serves a forwarded read as the leader.
     pub async fn serve_read(&self, request: ReadRequest) -> ReadResponse {
+        self.respond_to_read(request, None).await
+    }
+
+    /// Handles the stream of another node's standing receives. They are canceled when it ends.
+    #[boxed]
+    pub async fn serve_consumers(
+        self: Arc<Self>,
+        mut requests: Streaming<ConsumeRequest>,
+        responses: ResponseSender,
+    ) {
+        let mut credits = BTreeMap::<u64, watch::Sender<_>>::new();
+        while let Ok(Some(ConsumeRequest { id, read, credit })) = requests.message().await {
+            let Some(credit) = credit else {
+                credits.remove(&id);
+                continue;
+            };
+            let Some(read) = read else {
+                credits.get(&id).map(|known| known.send_replace(credit));
+                continue;
+            };
+            let (sender, receiver) = watch::channel(credit);
+            credits.insert(id, sender);
+            let deliveries = DeliverySender::remote(id, receiver, responses.clone());
+            let (node, responses) = (Arc::clone(&self), responses.clone());
+            // A read from the disk must not delay the other consumers.
+            self.spawn("standing receive", async move {
+                let read = Some(node.respond_to_read(read, Some(deliveries)).await);
+                // The stream may have ended.
+                let _ = responses.send(Ok(ConsumeResponse { id, read, is_last: true })).await;
+            });
+        }
+    }
+
+    async fn respond_to_read(
+        &self,
+        request: ReadRequest,
+        deliveries: Option<DeliverySender>,
+    ) -> ReadResponse {
         let ReadRequest { shard, request, timeout_ms } = request;
         let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
-        match self.dispatch_read(ShardId(shard), &request, deadline).await {
+        match self.dispatch_read(ShardId(shard), &request, deliveries, deadline).await {
             Ok(ReadOutput { response, payloads }) => {
                 ReadResponse { failure: None, response: response.encode(), payloads }
             }
@@ -80,12 +118,17 @@ impl Node {
         &self,
         shard: ShardId,
         request: &[u8],
+        deliveries: Option<DeliverySender>,
         deadline: Instant,
     ) -> Result<ReadOutput, Error> {
         let replica = self.raft.shard(shard);
         let replica = replica.ok_or_else(|| Error::not_leader(&format!("shard {shard}"), None))?;
         let handler = self.read_handler().ok_or_else(Error::stopping)?;
-        handler.serve(replica, Request::decode(request)?, deadline).await
+        let mut request = Request::decode(request)?;
+        if let Request::Receive(receive) = &mut request {
+            receive.deliveries = deliveries;
+        }
+        handler.serve(replica, request, deadline).await
     }
 
     /// Confirms that the local replica leads the shard, and returns an index that the caller must
@@ -172,7 +215,7 @@ fn submit_in_order(
 }
 
 fn rejection(correlation_id: u64, error: &Error) -> ProposeResponse {
-    ProposeResponse { correlation_id, failure: Some(Failure::from(error)), reply: Bytes::new() }
+    ProposeResponse { correlation_id, failure: Some(Failure::from(error)), ..Default::default() }
 }
 
 fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeResponse> {
@@ -197,7 +240,9 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
         at: Instant::now() + Duration::from_millis(request.expiry_ms.into()),
         kept_bytes: request.command.len() - command.len(),
     });
-    let pending = replica.submit_until(request.command, request.payloads, expiry);
+    let deferral = (request.defer_ms > 0).then(|| Duration::from_millis(request.defer_ms.into()));
+    let timing = Timing { expiry, deferred_until: deferral.map(|it| Instant::now() + it) };
+    let pending = replica.submit_timed(request.command, request.payloads, timing);
     if let Some(envelope) = envelope.filter(|_| pending.is_throttled()) {
         // Otherwise its successors would be replicated, skipped and resent, which adds to the load.
         drop(replica.submit(envelope.wrap(&[]), Vec::new()));
@@ -215,7 +260,8 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
     Box::pin(async move {
         let failure = match tokio::time::timeout(within, pending).await {
             Ok(Ok(done)) => {
-                return ProposeResponse { correlation_id, failure: None, reply: done.reply };
+                let (reply, has_short_commits) = (done.reply, replica.has_short_commits());
+                return ProposeResponse { correlation_id, failure: None, reply, has_short_commits };
             }
             Ok(Err(error)) => Error::propose(shard, &error),
             Err(_) => Error::outcome_unknown(&format!("the leader of shard {shard}")),

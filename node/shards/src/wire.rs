@@ -140,8 +140,7 @@ pub enum Request {
     /// A search for messages, in the encoding of the tracking service. Earlier releases reject it.
     #[n(18)]
     Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Wait until a queue's consumers have made up for a batch of messages that is being stored.
-    /// Requires the feature level `DELIVERY_PRIORITY`.
+    /// Sent only by version 0.2, whose sends wait for the response. It has no effect.
     #[n(41)]
     AwaitDeliveries {
         #[n(0)]

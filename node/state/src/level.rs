@@ -181,8 +181,6 @@ impl FeatureLevel {
     pub const SCHEMA_CONTEXTS: Self = Self(9);
     /// The feature level from which a queue stores its in-flight messages in pages.
     pub const DELIVERY_PAGES: Self = Self(9);
-    /// The feature level from which sends to a queue wait for its deliveries under overload.
-    pub const DELIVERY_PRIORITY: Self = Self(9);
     /// The feature level that introduces the autopilot, and stores the reasons for replica moves.
     pub const AUTOPILOT: Self = Self(9);
     /// The feature level from which partitions can move between shards.
@@ -207,7 +205,7 @@ impl FeatureLevel {
     pub const JOURNALED_PAYLOADS: Self = Self(10);
     /// The feature level from which a Kafka request takes one commit on its coordinator's shard.
     pub const MERGED_STEPS: Self = Self(10);
-    /// The feature level from which a consumer can have several lease commands in flight.
+    /// The feature level from which a receive can only read ahead.
     pub const PIPELINED_LEASES: Self = Self(10);
     /// A planned switch fences the primary, and its standby accepts or refuses the switch.
     pub const PLANNED_SWITCH: Self = Self(10);
@@ -236,6 +234,8 @@ impl FeatureLevel {
     pub const AWAITED_RECORDS: Self = Self(11);
     /// The feature level from which the loss of a consumer's node uses up no attempt.
     pub const INTERRUPTED_CONSUMERS: Self = Self(11);
+    /// The feature level from which connected consumers hold credit instead of polling.
+    pub const STANDING_CREDIT: Self = Self(11);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(11);
 

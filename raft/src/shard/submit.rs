@@ -10,7 +10,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Wake};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,6 +27,7 @@ pub use self::expiry::Expiry;
 use self::window::{Slot, Window};
 use super::read::QuorumContact;
 use super::{CallbackResponder, Progress, Shard};
+use crate::batching::wake_after_batch;
 use crate::error::ProposeError;
 use crate::replica::Raft;
 use crate::types::{Command, Payload, Proposal, Types};
@@ -40,6 +41,15 @@ pub struct Applied {
     pub term: u64,
     /// The state machine's reply.
     pub reply: Bytes,
+}
+
+/// The limits on the time that a command spends in the queue.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Timing {
+    /// If set, the command waits until then for another one, whose entry it shares.
+    pub deferred_until: Option<Instant>,
+    /// If set, the command is dropped unless it is proposed in time.
+    pub expiry: Option<Expiry>,
 }
 
 type Outcome = Result<Applied, ProposeError>;
@@ -102,6 +112,8 @@ struct CommandQueue {
     closed: bool,
     /// No queued command expires before this time.
     expires_at: Option<Instant>,
+    /// Set while all queued commands are deferred: the earliest end of their waits.
+    deferred_until: Option<Instant>,
     /// If proposing commands is paused, the id of the pause and the time at which it ends.
     held: Option<(u64, Instant)>,
     holds: u64,
@@ -148,6 +160,12 @@ struct SubmitterInner {
     lease: Duration,
 }
 
+impl Wake for SubmitterInner {
+    fn wake(self: Arc<Self>) {
+        self.wake.notify_one();
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Limits {
     entry_bytes: usize,
@@ -192,7 +210,7 @@ impl Submitter {
         command: Bytes,
         payloads: Vec<Bytes>,
         sequence: &mut Sequence,
-        expiry: Option<Expiry>,
+        Timing { deferred_until, expiry }: Timing,
         callback: Callback,
     ) -> Result<(), ProposeError> {
         if progress.has_failed() {
@@ -219,12 +237,18 @@ impl Submitter {
         }
         self.0.admission.admit(size, has_payloads)?;
         let admission = self.0.admission.clone();
+        let before = (!queue.commands.is_empty()).then_some(queue.deferred_until);
+        // `None`, for an immediate command, is less than any time.
+        queue.deferred_until = before.unwrap_or(deferred_until).min(deferred_until);
+        let keeps_waiting = queue.deferred_until.is_some() && before == Some(queue.deferred_until);
         queue.commands.push(command);
         queue.waiters.push(CommandWaiter { size, expiry, callback: Some(callback), admission });
         queue.note_expiry(expiry);
         queue.bytes += size;
         drop(queue);
-        self.0.wake.notify_one();
+        if !keeps_waiting {
+            wake_after_batch(Arc::clone(&self.0).into());
+        }
         Ok(())
     }
 
@@ -310,7 +334,9 @@ impl Submitter {
         let (queue, limits) = (self.lock(), self.0.limits);
         let is_large =
             queue.bytes >= limits.entry_bytes / 2 || queue.commands.len() >= limits.entry_commands;
-        queue.window.opens_at(is_large, now).filter(|_| queue.window.entries() < limits.in_flight)
+        let opens_at = queue.window.opens_at(is_large, now)?;
+        let due = queue.deferred_until.map_or(opens_at, |until| until.max(opens_at));
+        (queue.window.entries() < limits.in_flight).then_some(due)
     }
 
     /// Takes as many queued commands as fit in one log entry, and marks them as in flight.
@@ -320,6 +346,7 @@ impl Submitter {
             return None;
         }
         let queued_bytes = queue.bytes;
+        queue.deferred_until = None;
         let (commands, pending) = self.next_entry(&mut queue);
         let number = queue.next_entry_id;
         queue.next_entry_id += 1;
@@ -367,7 +394,7 @@ impl Submitter {
             let expires_at = self.drop_expired(now);
             let due = if is_leased && held.is_none() { self.entry_due(now) } else { None };
             if due.is_some_and(|due| due <= now)
-                && let Some((commands, entry)) = self.take()
+                && let Some((mut commands, entry)) = self.take()
             {
                 // Check the free disk space again, because the last check may be a second old.
                 // Rejecting the commands here gives a definite error; a rejection by followers
@@ -375,7 +402,11 @@ impl Submitter {
                 self.0.admission.set_free_bytes(free_bytes());
                 let has_payloads = commands.iter().any(|command| !command.payloads.is_empty());
                 if let Err(error) = self.0.admission.check_disk(has_payloads) {
-                    entry.reject(&error);
+                    // Settlements free space, so they must not fail with the writes beside them.
+                    let has_room = self.0.admission.check_disk(false).is_ok();
+                    entry.reject(&mut commands, |it| !has_room || !it.payloads.is_empty(), &error);
+                }
+                if commands.is_empty() {
                     continue;
                 }
                 let time_ms = clock.now_ms();
@@ -461,10 +492,21 @@ impl InFlightEntry {
         Some(queue.entries.remove(at).1)
     }
 
-    /// Fails the commands of an entry that was not proposed.
-    fn reject(self, error: &ProposeError) {
-        let Some(pending) = self.take_waiters() else { return };
-        pending.into_iter().for_each(|pending| pending.finish(Err(error.clone())));
+    /// Fails and removes some `commands` of an entry that is not proposed yet.
+    fn reject(
+        &self,
+        commands: &mut Vec<Command>,
+        is_rejected: impl Fn(&Command) -> bool,
+        error: &ProposeError,
+    ) {
+        let mut queue = self.submitter.lock();
+        let entry = queue.entries.iter_mut().find(|(number, _)| *number == self.number);
+        let Some((_, waiters)) = entry else { return commands.clear() };
+        let mut flags = commands.iter().map(&is_rejected);
+        let rejected: Vec<_> = waiters.extract_if(.., |_| flags.next() == Some(true)).collect();
+        drop(queue);
+        commands.retain(|command| !is_rejected(command));
+        rejected.into_iter().for_each(|waiter| waiter.finish(Err(error.clone())));
     }
 
     fn complete(self, result: ClientWriteResult<Types>) {
@@ -522,24 +564,19 @@ fn propose_error(error: &ClientWriteError<Types>) -> ProposeError {
 impl Shard {
     /// Queues a command with its payloads. Commands enter the log in call order.
     pub fn submit(&self, command: Bytes, payloads: Vec<Bytes>) -> Pending {
-        self.submit_until(command, payloads, None)
+        self.submit_timed(command, payloads, Timing::default())
     }
 
-    /// Like [`Self::submit`], for a command that may expire.
-    pub fn submit_until(
-        &self,
-        command: Bytes,
-        payloads: Vec<Bytes>,
-        at: Option<Expiry>,
-    ) -> Pending {
+    /// Like [`Self::submit`], for a command that may wait or expire.
+    pub fn submit_timed(&self, command: Bytes, payloads: Vec<Bytes>, timing: Timing) -> Pending {
         let (sender, receiver) = oneshot::channel();
         // The caller may have dropped its future.
         let callback = move |outcome| drop(sender.send(outcome));
-        let queued = self.submit_in(&mut Sequence::default(), command, payloads, at, callback);
+        let queued = self.submit_in(&mut Sequence::default(), command, payloads, timing, callback);
         Pending(queued.map(|()| receiver))
     }
 
-    /// Like [`Self::submit_until`], for the next command of a sequence. Another task passes the
+    /// Like [`Self::submit_timed`], for the next command of a sequence. Another task passes the
     /// outcome to `callback`, which must not block.
     ///
     /// # Errors
@@ -549,11 +586,18 @@ impl Shard {
         sequence: &mut Sequence,
         command: Bytes,
         payloads: Vec<Bytes>,
-        expiry: Option<Expiry>,
+        timing: Timing,
         callback: impl FnOnce(Outcome) + Send + 'static,
     ) -> Result<(), ProposeError> {
         let callback = Box::new(callback);
-        self.0.submitter.submit(&self.0.progress, command, payloads, sequence, expiry, callback)
+        self.0.submitter.submit(&self.0.progress, command, payloads, sequence, timing, callback)
+    }
+
+    /// Whether this leader's commits are mostly CPU time, to which overlapping ones would only add.
+    /// Everything that spaces its commands uses this estimate, on all nodes.
+    #[must_use]
+    pub fn has_short_commits(&self) -> bool {
+        self.0.submitter.lock().window.has_short_commits(Instant::now())
     }
 
     /// Records how many followers are low on disk space; pass 0 if the other replicas form a

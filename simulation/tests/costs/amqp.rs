@@ -1,10 +1,10 @@
-//! Publishers and consumers of one queue.
+//! AMQP publishers and consumers.
 
 use std::io::ErrorKind;
 use std::time::Duration;
 
 use amq_protocol::protocol::basic::{self, AMQPMethod as Basic};
-use amq_protocol::protocol::{AMQPClass, confirm};
+use amq_protocol::protocol::{AMQPClass, confirm, queue};
 use kontiki_simulation::cluster::AMQP_PORT;
 use kontiki_simulation::workload::{AMQP_QUEUE, AmqpChannel};
 use tokio::time::Instant;
@@ -67,12 +67,26 @@ pub struct Consumer(AmqpChannel);
 
 impl Consumer {
     pub async fn connect(prefetch_count: u16) -> Self {
-        let mut channel = Box::pin(open(LEADER)).await;
+        Self::of(LEADER, AMQP_QUEUE, prefetch_count).await
+    }
+
+    /// Declares a queue that is bound to `amq.direct`, and consumes it through a node.
+    pub async fn of(node: u32, queue: &str, prefetch_count: u16) -> Self {
+        let mut channel = Box::pin(open(node)).await;
+        channel.declare(queue).await.unwrap();
         let qos = basic::Qos { prefetch_count, global: false };
         channel.call(AMQPClass::Basic(Basic::Qos(qos))).await.unwrap();
-        let consume = basic::Consume { queue: AMQP_QUEUE.into(), ..Default::default() };
+        let consume = basic::Consume { queue: queue.into(), ..Default::default() };
         channel.call(AMQPClass::Basic(Basic::Consume(consume))).await.unwrap();
         Self(channel)
+    }
+
+    /// Returns the time that a method takes, which waits for the earlier acknowledgements.
+    pub async fn synchronize(&mut self) -> Duration {
+        let (start, queue) = (Instant::now(), AMQP_QUEUE.into());
+        let declare = queue::Declare { queue, passive: true, ..Default::default() };
+        self.0.call(AMQPClass::Queue(queue::AMQPMethod::Declare(declare))).await.unwrap();
+        start.elapsed()
     }
 
     /// Acknowledges each message at once, and returns the times of the deliveries.

@@ -13,12 +13,13 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use kontiki_proto::latest;
+use kontiki_simulation::workload::AMQP_QUEUE;
 use tokio::time::{Instant, sleep};
 
 use self::amqp::{Consumer, Publisher};
 use self::kafka::Producer;
 use self::setup::{
-    Delay, FOLLOWER, LEADER, Load, ROUND_TRIP, SYNC, TOPIC, expect, measure, percentile,
+    Delay, FOLLOWER, LEADER, Load, ROUND_TRIP, SYNC, TOPIC, entries, expect, measure, percentile,
 };
 
 /// The pauses between steady writes, for a few and for many writes per round trip.
@@ -83,6 +84,66 @@ fn steady_publishes_are_delivered_after_one_round_trip() {
             let name = format!("round trips of a delivery every {interval_ms} ms");
             expect(&name, percentile(&took, 50, ROUND_TRIP), 1.0..=1.3);
         }
+    });
+}
+
+#[test]
+fn a_consumer_on_another_node_needs_no_request_between_its_deliveries() {
+    measure(Delay::RoundTrip, 1, async {
+        let mut publisher = Publisher::connect(LEADER).await;
+        let mut consumer = Consumer::of(FOLLOWER, AMQP_QUEUE, 250).await;
+        sleep(ROUND_TRIP * 3).await;
+        let (load, start) = (Load { count: 100, bytes: 100, interval_ms: 7 }, Instant::now());
+        let (_, times) = join(publisher.write(load), consumer.receive(load.count)).await;
+        let took: Vec<_> = (0..).zip(times).map(|(n, at)| at - load.due(start, n)).collect();
+        expect("round trips of a remote delivery", percentile(&took, 99, ROUND_TRIP), 1.5..=1.8);
+    });
+}
+
+#[test]
+fn a_fan_out_takes_two_entries_per_shard() {
+    measure(Delay::None, 4, async {
+        let mut consumers = vec![Consumer::connect(50).await];
+        for number in 1..30 {
+            consumers.push(Consumer::of(1 + number % 3, &format!("copy-{number}"), 50).await);
+        }
+        for node in [LEADER, FOLLOWER] {
+            let mut publisher = Publisher::connect(node).await;
+            sleep(Duration::from_secs(1)).await;
+            let (before, count) = (entries(), 20);
+            for _ in 0..count {
+                publisher.channel.publish("amq.direct", b"message").await.unwrap();
+                join_all(consumers.iter_mut().map(|it| it.receive(1))).await;
+                sleep(Duration::from_millis(33)).await;
+            }
+            let each = (entries() - before) as f64 / f64::from(count);
+            expect(&format!("entries of a publish to 30 queues on n{node}"), each, 4.0..=10.0);
+        }
+    });
+}
+
+#[test]
+fn acknowledgements_share_the_entries_of_sends_unless_their_client_waits() {
+    measure(Delay::None, 1, async {
+        let mut publisher = Publisher::connect(LEADER).await;
+        let mut consumers = Vec::new();
+        for number in 0..9 {
+            consumers.push(Consumer::of(1 + number % 3, AMQP_QUEUE, 1).await);
+        }
+        sleep(Duration::from_secs(1)).await;
+        let (before, load) = (entries(), Load { count: 90, bytes: 100, interval_ms: 8 });
+        join(publisher.write(load), join_all(consumers.iter_mut().map(|it| it.receive(10)))).await;
+        let each = (entries() - before) as f64 / load.count as f64;
+        expect("entries per acknowledged message", each, 1.0..=1.1);
+
+        let mut consumer = consumers.swap_remove(0);
+        drop(consumers);
+        sleep(Duration::from_secs(1)).await;
+        let idle = consumer.synchronize().await;
+        join(publisher.write(Load { count: 1, ..load }), consumer.receive(1)).await;
+        sleep(Duration::from_millis(1)).await;
+        let extra = consumer.synchronize().await.saturating_sub(idle).as_millis() as f64;
+        expect("ms that a method waits for an acknowledgement", extra, 0.0..=5.0);
     });
 }
 

@@ -2,9 +2,11 @@
 
 use std::cell::RefCell;
 use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use kontiki_checks::check::{Probe, ReplicaEvent};
 use kontiki_client::{Client, v1};
 use kontiki_simulation::cluster::{
     CLIENT_PORT, ClientHost, Cluster, Connector, TracedStream, host,
@@ -31,12 +33,15 @@ const SIMULATED_MS_MAX: u64 = 120_000;
 thread_local! {
     /// The test's wrong counts. It fails only at its end, to report all of them.
     static MISSES: RefCell<Vec<String>> = RefCell::default();
+    static PROBES: RefCell<Arc<Mutex<Vec<Probe>>>> = RefCell::default();
 }
 
 /// The only thing that takes time.
 pub enum Delay {
     RoundTrip,
     Sync,
+    /// Each message takes one step.
+    None,
 }
 
 /// Writes that are sent at fixed times, regardless of responses.
@@ -89,6 +94,7 @@ fn start(delay: Delay, shards: u32) -> Cluster {
     };
     params.cluster.shards = shards;
     let mut cluster = Cluster::new(params, Trace::default());
+    PROBES.set(Arc::clone(&cluster.probes));
     while !cluster.health_problems(0).is_empty() {
         step(&mut cluster);
     }
@@ -96,6 +102,7 @@ fn start(delay: Delay, shards: u32) -> Cluster {
     for (node, next) in [(1, 2), (2, 3), (3, 1)] {
         match delay {
             Delay::RoundTrip => cluster.set_fixed_latency(node, next, Some(ROUND_TRIP / 2)),
+            Delay::None => {}
             Delay::Sync => cluster.nodes[&node].set_sync_ms(SYNC.as_millis() as u64),
         }
     }
@@ -142,6 +149,16 @@ pub fn client() -> Client {
 
 pub async fn connect(node: u32, port: u16) -> TracedStream {
     connector().stream(&format!("{}:{port}", host(node))).await.unwrap()
+}
+
+/// Returns the number of log entries that the data shards have applied so far.
+pub fn entries() -> usize {
+    let is_entry = |probe: &&Probe| {
+        probe.node == LEADER
+            && probe.shard > 0
+            && matches!(probe.deed, ReplicaEvent::Applied { .. })
+    };
+    PROBES.with_borrow(|probes| probes.lock().unwrap().iter().filter(is_entry).count())
 }
 
 /// Returns a percentile of the durations, as a multiple of `unit`.

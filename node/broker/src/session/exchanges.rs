@@ -324,10 +324,10 @@ impl Publisher {
         Self { publisher: self.publisher.for_attempt(attempt), ..self }
     }
 
-    /// See [`exchanges::Publisher::batch_interval`].
+    /// See [`exchanges::Publisher::has_room`].
     #[must_use]
-    pub fn batch_interval(&self, in_flight: usize) -> Option<std::time::Duration> {
-        self.publisher.batch_interval(in_flight)
+    pub fn has_room(&self) -> bool {
+        self.publisher.has_room()
     }
 
     /// Like [`Session::publish`], but messages are stored in the order of the calls, regardless of

@@ -13,6 +13,7 @@ use kontiki_queues::{
 };
 use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed, validation};
 use kontiki_topics::Locator;
+use tokio::time::Instant;
 
 use crate::counters::Verb;
 use crate::headers;
@@ -286,11 +287,30 @@ impl Session {
         queue: &str,
         settlements: Vec<Settle>,
     ) -> Result<Vec<Result<SettlementResult, Error>>, Error> {
+        self.settle_by(queue, settlements, None).await
+    }
+
+    /// Like [`settle`](Self::settle), but the leader may wait until `deferred_until` for another
+    /// write, so that the two share a commit.
+    ///
+    /// # Errors
+    /// As [`settle`](Self::settle).
+    pub async fn settle_by(
+        &self,
+        queue: &str,
+        settlements: Vec<Settle>,
+        deferred_until: Option<Instant>,
+    ) -> Result<Vec<Result<SettlementResult, Error>>, Error> {
         let call = self.caller.start(Verb::Settle, queue)?;
         let span = spans::settle(self.caller.protocol, queue, &settlements);
-        let result = self.services.queues.settle(queue, settlements).await;
+        let result = self.services.queues.settle(queue, settlements, deferred_until).await;
         span.finish(first_failure(&result));
         call.finish_all(result)
+    }
+
+    /// Ends the wait of deferred settlements. It changes nothing, and so needs no right.
+    pub fn flush_settlements(&self, queue: &str) {
+        self.services.queues.flush_settlements(queue);
     }
 
     /// Returns messages without leasing or changing them.

@@ -22,7 +22,7 @@ impl Session {
         queue: &str,
         settlements: Vec<Settle>,
     ) -> Result<Vec<Result<SettlementResult, Error>>, Error> {
-        let result = self.services.queues.settle(queue, settlements).await;
+        let result = self.services.queues.settle(queue, settlements, None).await;
         self.caller.finish_all(Verb::Settle, result)
     }
 

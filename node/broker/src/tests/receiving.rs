@@ -308,58 +308,6 @@ async fn a_canceled_receive_leases_no_later_message() {
     assert_eq!((node.commands(), node.available_q().await), (before + 1, 1));
 }
 
-/// Sends 40 batches of 500 messages at full speed, while a consumer receives and acknowledges 400
-/// at a time and then works for `work`. Returns the largest backlog, and how much longer the
-/// sends took than without a consumer.
-async fn overload(work: Duration) -> (u64, Duration) {
-    let node = node().await;
-    node.create_q(&[]).await;
-    node.send_q(vec![sized(1); 6_500]).await;
-    let started = Instant::now();
-    node.send_q(vec![sized(1); 500]).await;
-    let undelayed = started.elapsed() * 40;
-    let consume_once = async || {
-        let messages = node.receive_q(400, 5_000).await.expect("received");
-        let action = Action::Acknowledge;
-        let settle = |message: Message| Settle { receipt: message.receipt, action, cause: None };
-        let settlements = messages.into_iter().map(settle).collect();
-        node.session.settle("q", settlements).await.expect("settled");
-        if !work.is_zero() {
-            sleep(work).await;
-        }
-    };
-    for _ in 0..15 {
-        consume_once().await;
-    }
-    let consume = async {
-        loop {
-            consume_once().await;
-        }
-    };
-    let send = async {
-        let (started, mut largest) = (Instant::now(), 0_u64);
-        for _ in 0..40 {
-            node.send_q(vec![sized(1); 500]).await;
-            largest = largest.max(node.available_q().await);
-        }
-        (largest, started.elapsed().saturating_sub(undelayed))
-    };
-    tokio::select! {
-        biased;
-        () = consume => unreachable!("the consumer never stops"),
-        result = send => result,
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn sends_yield_to_a_waiting_consumer_but_not_to_a_slow_one() {
-    let (backlog, _) = overload(Duration::ZERO).await;
-    assert!(backlog <= 4_000, "a backlog of {backlog}");
-    let (backlog, delay) = overload(Duration::from_millis(5)).await;
-    assert_eq!(delay, Duration::ZERO);
-    assert!(backlog >= 17_000, "a backlog of {backlog}");
-}
-
 const SLOW_SYNC: Duration = Duration::from_millis(40);
 
 impl TestNode {
@@ -398,7 +346,8 @@ impl TestNode {
                 wait_ms: 1_000,
                 consumer: consumer.id.clone(),
                 attachment: Some(Arc::clone(consumer)),
-                is_pipelined: true,
+                credit: Some(100),
+                is_standing: true,
                 ..Receive::default()
             };
             for message in self.session.receive(receive).await.expect("received") {
@@ -437,7 +386,7 @@ async fn the_leases_of_a_consumer_that_stops_receiving_return_in_order_without_a
     let pause = async {
         sleep(SLOW_SYNC * 2).await;
         assert!(node.session.describe_queue("q").await.expect("the queue exists").leased > 1);
-        sleep(SLOW_SYNC * 10).await;
+        sleep(SLOW_SYNC * 30).await;
         assert_eq!(node.available_q().await, 11);
     };
     tokio::join!(node.send_steadily(1), Box::pin(node.receive_pipelined(&consumer, 1, pause)));

@@ -245,7 +245,9 @@ impl Channel {
         let is_urgent = has_waiter || self.unacked.settler.has_requeues();
         self.consumers.return_read_ahead(&mut self.unacked, is_urgent);
         let congested = self.consumers.deliver(&mut self.unacked);
-        if has_waiter || self.unacked.settler.is_due() {
+        if has_waiter {
+            self.unacked.settler.flush();
+        } else if self.unacked.settler.is_due() {
             self.unacked.settler.start();
         }
         // Stop fetching messages while a command waits for the channel's acknowledgements to be

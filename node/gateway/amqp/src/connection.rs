@@ -5,7 +5,6 @@ mod assembly;
 mod channels;
 mod handshake;
 mod input;
-mod linger;
 mod login;
 mod reauth;
 mod stop;
@@ -23,12 +22,11 @@ use kontiki_broker::{Code, ServingState};
 use kontiki_gateway::peer_info::PeerInfo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use self::channels::Channels;
 use self::handshake::HandshakeResult;
 use self::input::Input;
-use self::linger::{Linger, ReadAction};
 use self::reauth::ConnectionAuth;
 use crate::Gateway;
 use crate::context::{ConnectionContext, EndedBy};
@@ -243,7 +241,6 @@ async fn read(
     heartbeat: Duration,
 ) -> Result<Infallible, Termination> {
     let conn = auth.conn;
-    let mut linger = Linger::new(Duration::from_millis(conn.options.linger_ms), Instant::now());
     loop {
         while let Some(frame) = input.frame()? {
             match (frame.channel, frame.kind) {
@@ -259,19 +256,8 @@ async fn read(
                 _ => channels.handle_frame(frame).await?,
             }
         }
-        let arrivals = std::mem::take(&mut channels.arrivals);
-        let next = linger.after_read(Instant::now(), arrivals, conn.backlog.used());
+        channels.flush().await;
         let pause = conn.host().session().throttle_delay();
-        let must_wait =
-            !pause.is_zero() || conn.backlog.is_full() || conn.output.responses.is_full();
-        if next != ReadAction::Step || must_wait {
-            channels.flush().await;
-        }
-        if next != ReadAction::Read && !must_wait {
-            sleep(linger::STEP).await;
-            input.fill_now();
-            continue;
-        }
         if !pause.is_zero() {
             sleep(pause).await;
         }

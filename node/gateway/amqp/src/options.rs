@@ -25,14 +25,13 @@ pub struct Options {
     /// stops reading from the connection. Also the maximum size of a transaction. 1 MiB ..= 1 GiB;
     /// default 32 MiB.
     pub unconfirmed_bytes_max: usize,
-    /// Approximate time for which a connection's messages are batched into one write. Applies only
-    /// while the client publishes thousands of messages per second without waiting for confirms; 0:
-    /// disabled. 0 ..= 100; default 5.
+    /// Has no effect: publishes are batched only while earlier ones are being stored. 0 ..= 100;
+    /// default 5.
     pub linger_ms: u64,
     /// For a fast consumer of a deep backlog, the node leases in advance the messages that the
     /// consumer will process in this time plus two commits; 0: disabled. 0 ..= 50; default 10.
     pub read_ahead_ms: u64,
-    /// Minimum interval at which a channel stores its consumers' acknowledgements. Those that are
+    /// Maximum time for which acknowledgements wait to be stored with other writes. Those that are
     /// not stored when the node fails cause redeliveries; 0: each is stored at once. 0 ..= 100;
     /// default 10.
     pub ack_interval_ms: u64,

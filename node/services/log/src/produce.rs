@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use kontiki_records::{Batch, Producer};
 pub use kontiki_records::{Compression, partition_for_key};
+use kontiki_shards::batching;
 use kontiki_shards::headers::reserved;
 use kontiki_shards::moves::{AppendRequest, PendingAppend};
 use kontiki_shards::options::bounds;
@@ -156,7 +157,7 @@ impl Log {
         let deadline = started + timeout.max(timeout_min);
         let options = WriteOptions { acks, routing, deadline, semantics, lagging };
         let written: Vec<PartitionWrite> =
-            partitions.into_iter().map(|records| log.write(records, options)).collect();
+            batching::batch(|| partitions.into_iter().map(|it| log.write(it, options)).collect());
         let required = written.iter().enumerate();
         let required: Vec<(usize, Requirement)> =
             required.filter_map(|(at, write)| Some((at, write.requirement()?))).collect();

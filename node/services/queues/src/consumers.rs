@@ -4,6 +4,7 @@
 //! | module | runs on | purpose |
 //! |---|---|---|
 //! | `attachment` | the consumer's node | the state of one connected consumer |
+//! | `credit` | the consumer's node | its credit, and the messages that arrive for it |
 //! | `gateway` | the consumer's node | its requests to the leader, and the node's heartbeats |
 //! | `leader` | the queue's leader | serves those requests, and attaches polling consumers |
 //! | `liveness` | the queue's leader | detaches the consumers of failed nodes, and idle ones |
@@ -13,6 +14,7 @@
 pub(crate) mod attachment;
 mod breaker;
 pub(crate) mod change;
+pub(crate) mod credit;
 mod errors;
 pub(crate) mod gateway;
 mod index;

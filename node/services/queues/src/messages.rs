@@ -9,4 +9,5 @@ pub mod message;
 pub mod origin;
 pub mod path;
 pub mod receipt;
+pub(crate) mod records;
 pub mod webhook;

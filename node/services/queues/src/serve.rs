@@ -2,6 +2,7 @@
 //! which consumers are connected.
 
 mod records;
+mod standing;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,24 +14,24 @@ use kontiki_shards::wire::{
     Consumer, DeliveredMessage, Peek, QueueConsumers, QueueCounts, Receive, Response,
 };
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::PartitionState;
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::read::{self as rows, MessageState};
-use kontiki_state::queue::{Acquire, Command, Grant, Reply, Totals};
+use kontiki_state::queue::{Acquire, Command, Reply, Totals};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(crate) use self::records::load_local;
-use self::records::{MessageRecords, load, mark_qualified};
+use self::records::{MessageRecords, load, mark_qualified, postponement_ms, to_delivered};
 use crate::consumers::change::detached_error;
 use crate::consumers::{ConsumerStats, leader};
+use crate::delivery::dispatcher::PendingReceive;
 use crate::delivery::leased::LeaseGuard;
 use crate::delivery::peek::DeliveryState as PeekedState;
-use crate::delivery::waiter::{Progress, ReceiveWaiter, Turn};
+use crate::delivery::scheduler::{ReceiveKind, ReceiveParams};
+use crate::limits::MESSAGES_MAX;
 use crate::lookup::unexpected_reply;
 use crate::messages::webhook::is_link;
 use crate::state::Queues;
@@ -39,10 +40,6 @@ use crate::state::Queues;
 const PEEKED_OFFSETS_MAX: u64 = 20_000;
 /// Maximum number of batches that one peek reads.
 const PEEKED_BATCHES: usize = 256;
-/// The time for which the messages of a lost batch are set aside, in milliseconds.
-const LOST_DELAY_MS: i64 = 60_000;
-/// The same for a batch whose repair waits for an unreachable replica.
-const UNREPAIRED_DELAY_MS: i64 = 5_000;
 /// The pause before a polling consumer is attached again.
 const REATTACH_BACKOFF: Duration = Duration::from_millis(10);
 /// A long poll gets no messages once its node has been silent for this long. A working link is
@@ -64,12 +61,6 @@ impl Queues {
                 reading.confirm_rejection(Box::pin(receive(self, reading, asked))).await
             }
             QueueRequest::Peek(asked) => Box::pin(peek(reading, asked)).await,
-            QueueRequest::AwaitDeliveries { queue, messages, wait_ms } => {
-                if let Some(pace) = self.pace(queue) {
-                    pace.await_deliveries(messages, Duration::from_millis(wait_ms.into())).await;
-                }
-                Ok(Response::Recorded.into())
-            }
             QueueRequest::Counts(ids) => counts(self, reading, &ids).await,
             QueueRequest::Redrives(queue) => redrives(reading, queue).await,
             QueueRequest::Consumer(event) => {
@@ -106,15 +97,6 @@ pub enum QueueRequest {
     Receive(Receive),
     /// Return messages without leasing them.
     Peek(Peek),
-    /// Respond when a node that is storing a batch may propose its next one.
-    AwaitDeliveries {
-        /// The queue.
-        queue: PartitionId,
-        /// The number of messages in the batch.
-        messages: u32,
-        /// The longest delay of the response.
-        wait_ms: u32,
-    },
     /// Return the message counts of these queues.
     Counts(Vec<u64>),
     /// List a queue's redrives.
@@ -141,6 +123,16 @@ async fn receive(
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
     let mut until = (reading.started + waits).min(reading.deadline);
+    if receive.continues == Some(true) {
+        return Err(detached_error());
+    }
+    if let Some(deliveries) = receive.deliveries.clone() {
+        if receive.wait_ms == 0 {
+            return empty_response(reading, until).await;
+        }
+        let pending = admit(queues, reading, &receive, until).await?;
+        return Box::pin(standing::serve(reading, queue, pending, deliveries, until)).await;
+    }
     let limit = reading.node.options.queues.receive_bytes_max as u64;
     // The error of a postponed batch is returned only if no other message can be delivered, and
     // never to a connected consumer. Its end would count against its other messages' attempts, and
@@ -158,15 +150,10 @@ async fn receive(
             // ones.
             return empty_response(reading, until).await;
         }
-        let has_more = leased.has_more;
-        let delivered = leased.grants().iter().map(|it| to_delivered(it, has_more)).collect();
+        let delivered = leased.grants().iter().map(to_delivered).collect();
         let loaded = load(reading, queue, delivered, Some(limit)).await;
         if !loaded.as_ref().is_ok_and(|it| it.messages.len() == leased.grants().len()) {
             reading.check_hosted([queue]).await?;
-        }
-        // Later leases must not overtake these, so make the consumer's node return them all.
-        if has_more && loaded.as_ref().is_err_and(|error| error.kind == Kind::Throttled) {
-            return Err(detached_error());
         }
         let MessageRecords { mut messages, payloads, damage, .. } = loaded?;
         if let Some((offsets, error)) = damage.filter(|_| messages.is_empty()) {
@@ -174,18 +161,12 @@ async fn receive(
                 return Err(error);
             };
             Box::pin(leased.postpone(offsets, delay_ms, reading.deadline)).await?;
-            if has_more {
-                return Err(detached_error());
-            }
             until = Instant::now();
             lost = receive.attachment.is_none().then_some(error);
             if until - reading.started > reading.deadline.saturating_duration_since(until) {
                 return lost.map_or(Ok(Response::Received(Vec::new()).into()), Err);
             }
             continue;
-        }
-        if messages.is_empty() && has_more {
-            return Err(detached_error());
         }
         if receive.consumer.as_deref().is_some_and(is_link) {
             mark_qualified(reading, queue, &mut messages).await?;
@@ -209,26 +190,6 @@ fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive) -> bool {
     };
     // The request itself shows that its node was connected.
     reading.started.elapsed() >= POLL_SILENCE_MAX && receive.polling_node.is_some_and(is_silent)
-}
-
-/// Returns how long to set aside the messages of a batch that failed with `error`. They keep their
-/// place until a repair has failed, so that a slow repair does not change the order.
-fn postponement_ms(
-    reading: &ReadContext<'_>,
-    queue: PartitionId,
-    base_offset: u64,
-    error: &Error,
-) -> Option<i64> {
-    if !reading.node.supports(FeatureLevel::LOST_BATCHES) {
-        return None;
-    }
-    if error.code == Code::BATCH_LOST {
-        return Some(LOST_DELAY_MS);
-    }
-    let damaged = reading.node.raft.damaged_batches();
-    let has_failed =
-        damaged.iter().any(|it| (it.partition, it.base_offset) == (queue, base_offset));
-    has_failed.then_some(UNREPAIRED_DELAY_MS)
 }
 
 /// Like [`lease`], but attaches a polling consumer again if it has just timed out, and leases
@@ -267,42 +228,53 @@ async fn lease(
     until: Instant,
 ) -> Result<LeaseGuard, Error> {
     let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
-    let Receive { max, lease_ms, attempt, .. } = *receive;
-    let (polls, is_sqs) = (receive.wait_ms == 0, receive.is_sqs == Some(true));
-    let is_renewed = receive.is_renewed == Some(true);
-    let wanted =
-        Acquire { max, lease_ms, attempt, polls, is_sqs, is_renewed, ..Acquire::default() };
-    if attempt.is_some() {
-        let again = Command::Reacquire { queue, request: wanted };
+    if receive.attempt.is_some() {
+        let again = Command::Reacquire { queue, request: acquire(receive) };
         let reply = reading.node.call_queue(shard, again, Vec::new(), reading.deadline).await?;
         let Reply::Acquired(mut granted) = reply else { return Err(unexpected_reply(&reply)) };
         if let Some(grants) = granted.pop().filter(|grants| !grants.is_empty()) {
             return Ok(LeaseGuard::new(reading.node, shard, queue, grants));
         }
     }
-    let (responder, granted) = oneshot::channel();
-    let waiter = ReceiveWaiter {
-        wanted,
-        identity: leader::identify(queues, reading, receive).await?,
-        unregistered: receive.unregistered == Some(true),
-        evenly: receive.evenly == Some(true),
-        credit: receive.credit,
-        read_ahead: receive.read_ahead.unwrap_or(0),
-        turn: Turn::default(),
-        sole: receive.sole == Some(true),
-        until,
-        consumer: Arc::from(receive.consumer.as_deref().unwrap_or_default()),
-        recipient: receive.recipient.clone(),
-        priority: receive.priority.unwrap_or(0),
-        is_pipelined: receive.continues.is_some(),
-        continues: receive.continues == Some(true),
-        progress: Progress::default(),
-        responder: Some(responder),
-    };
-    queues.wait_for_messages(reading.replica, queue, waiter)?;
-    let granted = tokio::time::timeout_at(reading.deadline, granted).await;
+    let mut pending = admit(queues, reading, receive, until).await?;
+    let leased = tokio::time::timeout_at(reading.deadline, pending.next()).await;
     let late = |_| Error::outcome_unknown(&format!("the leader of shard {shard}"));
-    granted.map_err(late)?.unwrap_or_else(|_| Err(Error::stopping()))
+    Ok(leased.map_err(late)??.unwrap_or_else(|| pending.guard(Vec::new())))
+}
+
+fn acquire(receive: &Receive) -> Acquire {
+    let Receive { max, lease_ms, attempt, .. } = *receive;
+    let max = if receive.deliveries.is_some() { MESSAGES_MAX as u32 } else { max };
+    let (polls, is_sqs) = (receive.wait_ms == 0, receive.is_sqs == Some(true));
+    let is_renewed = receive.is_renewed == Some(true);
+    Acquire { max, lease_ms, attempt, polls, is_sqs, is_renewed, ..Acquire::default() }
+}
+
+/// Passes a receive to its queue's dispatcher.
+async fn admit(
+    queues: &Arc<Queues>,
+    reading: &ReadContext<'_>,
+    receive: &Receive,
+    until: Instant,
+) -> Result<PendingReceive, Error> {
+    let kind = match (receive.deliveries.clone(), receive.credit) {
+        (Some(mut deliveries), _) => ReceiveKind::Standing(deliveries.credit().limit),
+        (None, Some(credit)) => ReceiveKind::Credited(credit),
+        (None, None) if receive.evenly == Some(true) => ReceiveKind::Even,
+        (None, None) => ReceiveKind::Greedy,
+    };
+    let params = ReceiveParams {
+        kind,
+        wanted: acquire(receive),
+        identity: leader::identify(queues, reading, receive).await?,
+        consumer: Arc::from(receive.consumer.as_deref().unwrap_or_default()),
+        is_registered: receive.unregistered != Some(true),
+        priority: receive.priority.unwrap_or(0),
+        read_ahead: receive.read_ahead.unwrap_or(0),
+        recipient: receive.recipient.clone(),
+    };
+    let (queue, is_exclusive) = (PartitionId(receive.queue), receive.sole == Some(true));
+    queues.admit_receive(reading.replica, queue, params, is_exclusive, until)
 }
 
 fn check_in_flight(
@@ -330,23 +302,6 @@ async fn empty_response(reading: &ReadContext<'_>, until: Instant) -> Result<Rea
         }
     }
     Ok(Response::Received(Vec::new()).into())
-}
-
-fn to_delivered(grant: &Grant, has_more: bool) -> DeliveredMessage {
-    DeliveredMessage {
-        offset: grant.offset.0,
-        lease: grant.lease,
-        until_ms: grant.until_ms,
-        acquired: grant.acquired,
-        failed: grant.failed,
-        first_ms: grant.first_ms,
-        has_more: has_more.then_some(true),
-        is_qualified: None,
-        append_time_ms: 0,
-        state: 0,
-        payload: 0,
-        number: 0,
-    }
 }
 
 async fn peek(reading: &ReadContext<'_>, peek: Peek) -> Result<ReadOutput, Error> {

@@ -11,12 +11,12 @@ use kontiki_state::catalog::{Routes, RoutingChange};
 use kontiki_state::queue::{self, ConsumerWakeup, QueueSettings};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_topics::Topics;
+use tokio::time::Instant;
 
 use crate::consumers::attachment::Attachments;
 use crate::consumers::{ConsumerIndex, Consumers, ShardConsumers};
-use crate::delivery::prepared::PreparedLeases;
+use crate::delivery::dispatcher::Dispatchers;
 use crate::delivery::timers::{PendingWork, QueueTimers};
-use crate::delivery::waiter::Dispatchers;
 use crate::exchanges::compiled::CompiledRoutes;
 use crate::lookup::{find, settings_of};
 use crate::messages::receipt::Ids;
@@ -40,8 +40,7 @@ pub struct Queues {
     pub(crate) readable_subjects: ReadableSubjects,
     pub(crate) exchanges: Arc<CompiledRoutes>,
     pub(crate) timers: Arc<QueueTimers>,
-    pub(crate) prepared: Arc<PreparedLeases>,
-    pub(crate) dispatchers: Dispatchers,
+    pub(crate) dispatchers: Arc<Dispatchers>,
     pub(crate) sends: PendingCalls<SendCall>,
     pub(crate) writer: Writer,
     pub(crate) parked: Arc<ParkedAccess>,
@@ -61,7 +60,7 @@ pub struct Queues {
 pub struct Events {
     exchanges: Arc<CompiledRoutes>,
     timers: Arc<QueueTimers>,
-    prepared: Arc<PreparedLeases>,
+    dispatchers: Arc<Dispatchers>,
     trends: Arc<Trends>,
     index: Arc<ConsumerIndex>,
     consumers: Arc<Consumers>,
@@ -72,11 +71,11 @@ impl Events {
     /// Creates the event handler. `seed` seeds the hash tables and must be unpredictable.
     #[must_use]
     pub fn new(seed: u64) -> Arc<Self> {
-        let (timers, prepared, trends, index, consumers, parked) = Default::default();
+        let (timers, dispatchers, trends, index, consumers, parked) = Default::default();
         Arc::new(Self {
             exchanges: Arc::new(CompiledRoutes::new(seed)),
             timers,
-            prepared,
+            dispatchers,
             trends,
             index,
             consumers,
@@ -131,7 +130,7 @@ impl QueueEvents for Events {
     }
 
     fn submitted(&self, replica: &Shard, brings: ConsumerWakeup) {
-        self.prepared.submit_after(replica, brings);
+        self.dispatchers.announce(replica, brings);
     }
 }
 
@@ -147,8 +146,7 @@ impl Queues {
         Arc::new(Self {
             exchanges: Arc::clone(&events.exchanges),
             timers: Arc::clone(&events.timers),
-            prepared: Arc::clone(&events.prepared),
-            dispatchers: Dispatchers::default(),
+            dispatchers: Arc::clone(&events.dispatchers),
             sends: PendingCalls::default(),
             writer: Writer::new(node.random()),
             parked: Arc::clone(&events.parked),
@@ -211,6 +209,13 @@ impl Queues {
     /// they arrive.
     #[must_use]
     pub fn has_receivers(&self, queue: PartitionId) -> bool {
-        self.prepared.is_prepared(queue)
+        self.dispatchers.get(queue).is_some_and(|it| it.lock().scheduler.is_ready())
+    }
+
+    /// Whether a consumer of a queue has credit, or has received within the last second.
+    pub(crate) fn is_attended(&self, queue: PartitionId) -> bool {
+        self.dispatchers
+            .get(queue)
+            .is_some_and(|it| it.lock().scheduler.is_attended(Instant::now()))
     }
 }

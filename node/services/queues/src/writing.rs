@@ -6,14 +6,12 @@
 //! | `settle` | acknowledges, releases and extends leases |
 //! | `calls`, `pending_calls`, `batcher` | coalesce sends and settlements into shared commands |
 //! | `writer`, `attempt` | retry sends and publishes without duplicates |
-//! | `pacing` | gives deliveries priority over sends |
 //! | [`staging`] | the steps of sends and settlements, for transactions that propose them |
 
 pub(crate) mod aliases;
 pub(crate) mod attempt;
 pub(crate) mod batcher;
 pub(crate) mod calls;
-pub(crate) mod pacing;
 pub(crate) mod pending_calls;
 pub(crate) mod rates;
 pub(crate) mod send;

@@ -22,37 +22,6 @@ const INTERVAL_MIN: Duration = Duration::from_millis(1);
 const COMMANDS_MAX: usize = 256;
 const BYTES_MAX: usize = 24 << 20;
 
-/// One short commit shows for this long that longer ones have waited for a CPU.
-const SHORT_COMMIT_VALIDITY: Duration = Duration::from_secs(1);
-
-/// Times one of a shard's commands at a time.
-#[derive(Default)]
-pub(super) struct CommitTimer {
-    timed: Option<(u64, Instant)>,
-    short_at: Option<Instant>,
-}
-
-impl CommitTimer {
-    pub(super) fn on_sent(&mut self, number: u64) {
-        self.timed.get_or_insert_with(|| (number, Instant::now()));
-    }
-
-    pub(super) fn on_response(&mut self, number: u64, is_committed: bool) {
-        if let Some((_, sent_at)) = self.timed.take_if(|(timed, _)| *timed <= number)
-            && is_committed
-            && sent_at.elapsed() < SHORT_COMMIT
-        {
-            self.short_at = Some(sent_at);
-        }
-    }
-
-    fn interval(&self, in_flight: usize) -> Duration {
-        let is_short = self.short_at.is_some_and(|at| at.elapsed() < SHORT_COMMIT_VALIDITY);
-        let interval = Router::command_interval(in_flight);
-        if is_short { interval.max(SHORT_COMMIT * 2) } else { interval }
-    }
-}
-
 impl Router {
     /// Returns the least time between two small commands of a stage, with `in_flight` unfinished.
     #[must_use]
@@ -86,31 +55,9 @@ impl Router {
             && state.link.as_ref().is_none_or(|link| link.is_half_free())
             && commands < COMMANDS_MAX
             && state.window.round_bytes() < BYTES_MAX;
-        let interval = if is_full { Duration::ZERO } else { state.window.timer.interval(commands) };
+        let least = if state.has_short_commits { SHORT_COMMIT * 2 } else { Duration::ZERO };
+        let interval =
+            if is_full { Duration::ZERO } else { Self::command_interval(commands).max(least) };
         has_room.then(|| last_sent + interval)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::time::advance;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn only_a_recent_short_commit_widens_the_interval() {
-        let mut timer = CommitTimer::default();
-        for (number, ms, is_committed, interval_ms) in [
-            (1, 7, true, 1),
-            (2, 0, false, 1),
-            (3, 2, true, 10),
-            (4, 7, true, 10),
-            (5, 999, true, 1),
-        ] {
-            timer.on_sent(number);
-            advance(Duration::from_millis(ms)).await;
-            timer.on_response(number, is_committed);
-            assert_eq!(timer.interval(1).as_millis(), interval_ms, "command {number}");
-        }
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    fn reaches(&self, address: &str) -> bool {
+    pub(super) fn reaches(&self, address: &str) -> bool {
         self.address == address && !self.is_misdirected.load(Ordering::Relaxed)
     }
 }

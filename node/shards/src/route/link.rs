@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use kontiki_proto::node::{ProposeRequest, ProposeResponse, propose_request};
+use kontiki_raft::batching::wake_after_batch;
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_storage::id::NodeId;
 use tokio::sync::Notify;
@@ -121,7 +122,7 @@ impl Link {
             [_, None] => ("broker.route.forward_requests_max", options.forward_requests_max),
             [Some(_), Some(_)] => {
                 window.unsent.push_back(proposal);
-                return self.stream.sender.wake();
+                return self.stream.sender.take().into_iter().for_each(wake_after_batch);
             }
         };
         window.resolve(proposal, Err(router.throttled(limit_name, limit)));
@@ -174,9 +175,11 @@ impl Stream {
         self.is_accepted.store(true, Ordering::Release);
         self.sender.wake();
         while let Some(response) = responses.message().await? {
-            let ProposeResponse { correlation_id, failure, reply } = response;
+            let ProposeResponse { correlation_id, failure, reply, has_short_commits } = response;
             let result = failure.map_or(Ok(reply), |failure| Err(failure.into()));
-            pipeline.update(|window| window.complete(correlation_id, result));
+            let state = &mut *pipeline.lock();
+            state.has_short_commits = has_short_commits;
+            pipeline.update_locked(&mut state.window, |it| it.complete(correlation_id, result));
         }
         Ok(())
     }
@@ -199,14 +202,15 @@ impl Stream {
         let request = &proposal.request;
         let (correlation_id, command) = window.encode(&request.command);
         let left = request.options.deadline.saturating_duration_since(now);
-        let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1);
+        let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         let message = ProposeRequest {
             correlation_id,
             shard: pipeline.shard.0,
             command,
             payloads: request.payloads.clone(),
-            timeout_ms: millis(left),
-            expiry_ms: request.expiry(now).map_or(0, millis),
+            timeout_ms: millis(left).max(1),
+            expiry_ms: request.expiry(now).map_or(0, |within| millis(within).max(1)),
+            defer_ms: request.options.deferred_until.map_or(0, |until| millis(until - now)),
             ack: 0,
             brings: request.options.brings.map(wire),
             message_count: match request.options.brings {

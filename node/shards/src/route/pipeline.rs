@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_proto::node::ProposeRequest;
-use kontiki_raft::{Expiry, Sequence, Shard};
+use kontiki_raft::{Expiry, Sequence, Shard, Timing};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition;
 use kontiki_state::shard::{Command, Skipped, decode_outcome};
@@ -53,6 +53,8 @@ pub(super) struct State {
     sequence: Sequence,
     /// Whether the commands of new rounds get envelopes.
     is_checked: bool,
+    /// The leader's [estimate](Shard::has_short_commits), as last seen.
+    pub(super) has_short_commits: bool,
     has_task: bool,
     /// Whether the task is ending the round, so that no caller may begin the next one.
     is_fencing: bool,
@@ -77,6 +79,7 @@ impl Pipeline {
             link: None,
             sequence: Sequence::default(),
             is_checked: false,
+            has_short_commits: false,
             has_task: false,
             is_fencing: false,
         };
@@ -94,7 +97,10 @@ impl Pipeline {
 
     /// Changes the window, and wakes the task if that gives it work.
     pub(super) fn update(&self, change: impl FnOnce(&mut Window)) {
-        let window = &mut self.lock().window;
+        self.update_locked(&mut self.lock().window, change);
+    }
+
+    pub(super) fn update_locked(&self, window: &mut Window, change: impl FnOnce(&mut Window)) {
         let before = (window.is_open(), window.is_round_empty());
         change(window);
         let has_changed = before != (false, window.is_round_empty());
@@ -235,7 +241,7 @@ impl Pipeline {
         target: &Target,
         mut proposal: Proposal,
     ) {
-        let State { window, link, sequence, leader, .. } = state;
+        let State { window, link, sequence, leader, has_short_commits, .. } = state;
         window.admit(&mut proposal);
         let request = &proposal.request;
         if let Some(link) = link.as_ref().filter(|_| request.options.routing == Routing::Forward) {
@@ -250,8 +256,10 @@ impl Pipeline {
         let (now, kept_bytes) = (Instant::now(), command.len() - request.command.len());
         let expiry = request.expiry(now).filter(|_| window.is_checked);
         let expiry = expiry.map(|within| Expiry { at: now + within, kept_bytes });
+        let timing = Timing { expiry, deferred_until: request.options.deferred_until };
         let payloads = request.payloads.clone();
-        let queued = replica.submit_in(sequence, command, payloads, expiry, move |result| {
+        *has_short_commits = replica.has_short_commits();
+        let queued = replica.submit_in(sequence, command, payloads, timing, move |result| {
             let result = result.map_err(|error| Error::propose(pipeline.shard, &error));
             pipeline.update(|window| window.complete(number, result.map(|done| done.reply)));
         });

@@ -148,13 +148,22 @@ impl Router {
         let address = self.peer_address(node);
         let address = address.ok_or_else(|| Error::unreachable(node, "its address is unknown"))?;
         let stream = self.0.connections.reserve(node, &address, Traffic::of(request))?;
-        let request = request.encode();
+        let (deliveries, request) = (request.deliveries().cloned(), request.encode());
         let left = options.deadline.saturating_duration_since(Instant::now());
         let left = left.max(Duration::from_millis(1));
         let timeout_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
-        let mut message = tonic::Request::new(ReadRequest { shard: shard.0, request, timeout_ms });
-        message.set_timeout(left);
+        let read = ReadRequest { shard: shard.0, request, timeout_ms };
         let mut client = self.dedicated_client(node, &stream.connection);
+        let call = async {
+            let Some(deliveries) = deliveries else {
+                let mut message = tonic::Request::new(read);
+                message.set_timeout(left);
+                return client.read(message).await;
+            };
+            let (streams, supervisor) = (&self.0.consume_streams, &self.0.supervisor);
+            let shared = streams.get(node, &stream.connection, client, supervisor);
+            shared.receive(read, deliveries).await.map(tonic::Response::new)
+        };
         let moved = async {
             let leader = self.successor(shard, node).await;
             if options.retries == Retries::Unsafe {
@@ -165,7 +174,7 @@ impl Router {
         };
         let output = tokio::select! {
             biased;
-            output = tokio::time::timeout(left, client.read(message)) => output,
+            output = tokio::time::timeout(left, call) => output,
             leader = moved => {
                 tracing::debug!(%shard, %node, %leader, "abandoning unresponsive leader");
                 return Err(match options.retries {

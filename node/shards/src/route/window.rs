@@ -14,7 +14,6 @@ use kontiki_storage::id::ShardId;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::cadence::CommitTimer;
 use super::{Admission, Request, Retries};
 use crate::budget::Share;
 use crate::error::{Error, Kind};
@@ -78,7 +77,6 @@ pub(super) struct Window {
     pub(super) active_at: Instant,
     /// The error for which a proposal must be resent.
     pub(super) refusal: Option<Error>,
-    pub(super) timer: CommitTimer,
 }
 
 impl Window {
@@ -97,7 +95,6 @@ impl Window {
             waiting: BTreeMap::new(),
             active_at: Instant::now(),
             refusal: None,
-            timer: CommitTimer::default(),
         }
     }
 
@@ -223,7 +220,6 @@ impl Window {
 
     /// Records that the result of [`Self::encode`] was sent.
     pub(super) fn record_sent(&mut self, proposal: Proposal) {
-        self.timer.on_sent(self.next.number);
         self.sent.insert(self.next.number, proposal);
         self.next.predecessor = self.next.number;
         self.next.number += 1;
@@ -236,7 +232,6 @@ impl Window {
             self.writes.finish(slot);
         }
         self.active_at = Instant::now();
-        self.timer.on_response(number, result.is_ok());
         let is_lost = result.as_ref().is_err_and(|error| error.kind == Kind::Unknown);
         if is_lost && self.is_checked && proposal.is_unsafe() {
             self.lost.insert(number, self.active_at);

@@ -84,8 +84,6 @@ peer_requests! {
         Request::Peek(peek), Response::Peeked { messages, next } => (messages, next);
     pub Queues(queues: Vec<u64>) -> Vec<super::QueuePart> =
         Request::Queues(queues), Response::Queues(parts) => parts;
-    pub AwaitDeliveries(queue: u64, messages: u32, wait_ms: u32) -> () =
-        Request::AwaitDeliveries { queue, messages, wait_ms }, Response::Recorded => ();
     pub Redrives(queue: u64) -> Vec<(u64, RedriveTask)> =
         Request::Redrives(queue), Response::Redrives(tasks) => tasks;
     pub PurgeRefused(queue: u64, before: u64) -> (u64, bool) =

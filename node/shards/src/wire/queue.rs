@@ -3,6 +3,8 @@
 use kontiki_state::queue::Action;
 use minicbor::{Decode, Encode};
 
+use crate::standing::DeliverySender;
+
 /// A request to lease messages of a queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Receive {
@@ -53,8 +55,8 @@ pub struct Receive {
     /// The key, epoch and [`unseen_from`](Attachment::unseen_from) of a connected consumer.
     #[n(15)]
     pub attachment: Option<(u64, u32, u64)>,
-    /// Set if the consumer's unused credit may be served before its next receive arrives. True if
-    /// its last response had [`has_more`](DeliveredMessage::has_more).
+    /// Sent only by version 0.2. True if a leader of that version has kept leases for this receive,
+    /// which the consumer's node must then return.
     #[n(16)]
     pub continues: Option<bool>,
     /// Whether the gateway renews the leases for its client.
@@ -63,6 +65,9 @@ pub struct Receive {
     /// The node that forwards a polling consumer's long poll.
     #[n(18)]
     pub polling_node: Option<u32>,
+    /// Makes this a [standing receive](crate::standing), whose messages go there.
+    #[cbor(skip)]
+    pub deliveries: Option<DeliverySender>,
 }
 
 /// A report on a queue's consumer; see [`Request::Consumer`](super::Request::Consumer).
@@ -169,7 +174,7 @@ pub struct DeliveredMessage {
     /// The time of the first delivery, in milliseconds since 1970.
     #[n(9)]
     pub first_ms: Option<i64>,
-    /// Whether the leader may have leased further messages for the consumer's next receive.
+    /// Set only by version 0.2, and only in response to [`continues`](Receive::continues).
     #[n(10)]
     pub has_more: Option<bool>,
     /// Whether the message's webhook id identifies its cluster. Set only for push links and moves.

@@ -1,6 +1,7 @@
 //! How long each request may wait on its leader, and whether it may be repeated.
 
 use super::Request;
+use crate::standing::DeliverySender;
 
 impl Request {
     /// Returns the time that the request may wait for data, in milliseconds.
@@ -71,6 +72,11 @@ impl Request {
             | Self::GatewayHeartbeat { .. }
             | Self::Consumer(_) => {}
         }
+    }
+
+    /// Returns where the messages of a standing receive go, if this is one.
+    pub(crate) fn deliveries(&self) -> Option<&DeliverySender> {
+        if let Self::Receive(receive) = self { receive.deliveries.as_ref() } else { None }
     }
 
     /// Whether the request is not idempotent, and must be served at most once.

@@ -46,7 +46,8 @@ async fn no_command_overtakes_a_refused_one_of_its_sequence() {
     let submit = |it: &mut Sequence| {
         let (sender, receiver) = oneshot::channel();
         let callback = Box::new(move |outcome| drop(sender.send(outcome)));
-        let queued = submitter.submit(&progress, Bytes::new(), Vec::new(), it, None, callback);
+        let queued =
+            submitter.submit(&progress, Bytes::new(), Vec::new(), it, Timing::default(), callback);
         Pending(queued.map(|()| receiver))
     };
     let mut sequence = Sequence::default();
@@ -71,7 +72,11 @@ async fn an_expired_command_fails_in_time_and_only_its_prefix_is_proposed() {
     let submit = |seconds: Option<u32>| {
         let expiry =
             seconds.map(|it| Expiry { at: Instant::now() + SECOND * it / 2, kept_bytes: 2 });
-        shard.submit_until("command".into(), vec![payload.clone()], expiry)
+        shard.submit_timed(
+            "command".into(),
+            vec![payload.clone()],
+            Timing { expiry, deferred_until: None },
+        )
     };
     // These fill the window, and are proposed before they expire.
     let proposed = [(); 4].map(|()| submit(Some(1)));

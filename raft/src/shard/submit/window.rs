@@ -24,6 +24,9 @@ const LATE_COMMITS_MAX: u32 = 32;
 /// The longest latency that is inferred in that way. A longer one is probably a full link.
 const INFERRED_LATENCY_MAX: Duration = Duration::from_millis(100);
 
+/// One short commit shows for this long that longer ones have waited for a CPU.
+const SHORT_COMMIT_VALIDITY: Duration = Duration::from_secs(1);
+
 /// The place of an entry in the [`Window`].
 #[derive(Clone, Copy)]
 pub(super) struct Slot {
@@ -46,11 +49,16 @@ pub(super) struct Window {
     latency_min: Duration,
     latency: Duration,
     late_commits: u32,
+    short_commit_at: Option<Instant>,
 }
 
 impl Window {
     pub(super) fn entries(&self) -> usize {
         self.entries
+    }
+
+    pub(super) fn has_short_commits(&self, now: Instant) -> bool {
+        self.short_commit_at.is_some_and(|at| now < at + SHORT_COMMIT_VALIDITY)
     }
 
     /// Returns the time from which the next entry may be proposed; `None` if one must complete
@@ -65,7 +73,7 @@ impl Window {
         } else if is_large {
             Some(now)
         } else {
-            let least = if self.latency_min < SHORT_COMMIT { SHORT_COMMIT } else { INTERVAL_MIN };
+            let least = if self.has_short_commits(now) { SHORT_COMMIT } else { INTERVAL_MIN };
             Some(self.proposed_at? + least.max(self.latency / ENTRIES_PER_COMMIT))
         }
     }
@@ -90,6 +98,9 @@ impl Window {
     /// Sets the limits to what the shard commits in the target time, at this entry's rate.
     pub(super) fn on_commit(&mut self, slot: Slot, now: Instant) {
         self.latency = (now - slot.proposed_at).max(Duration::from_micros(1));
+        if self.latency < SHORT_COMMIT {
+            self.short_commit_at = Some(now);
+        }
         if slot.entries_ahead == 0 || self.latency < self.latency_min {
             self.latency_min = self.latency;
         }
@@ -145,6 +156,18 @@ mod tests {
         for latency_us in [[100_000; 2], [2_000, 100_000]] {
             assert_eq!(entries_in_flight(1 << 20, latency_us, 1_000), 32);
             assert!((23..=25).contains(&entries_in_flight(100, latency_us, 50)));
+        }
+    }
+
+    #[test]
+    fn one_short_commit_counts_for_a_second() {
+        let (mut window, mut now) = (Window::default(), Instant::now());
+        for (ms, is_short) in [(7, false), (2, true), (7, true), (999, false)] {
+            let slot = window.insert(1, now);
+            now += Duration::from_millis(ms);
+            window.on_commit(slot, now);
+            window.remove(slot);
+            assert_eq!(window.has_short_commits(now), is_short, "after {ms} ms");
         }
     }
 

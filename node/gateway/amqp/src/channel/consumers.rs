@@ -1,7 +1,7 @@
 //! The consumers of a channel: prefetch accounting and delivery.
 //!
-//! Each consumer has a fetch task, from which it requests as many messages as its prefetch limit
-//! allows. By the time they arrive, the limit may be used up or the client may have stopped
+//! Each consumer has a fetch task, to which it grants credit for as many messages as its prefetch
+//! limit allows. By the time they arrive, the limit may be used up or the client may have stopped
 //! reading. Surplus messages are buffered briefly, then returned to the queue without counting as a
 //! delivery.
 
@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::feed::queue::to_outbound;
-use super::feed::{Demand, Feed, FeedEvent, FeedSource};
+use super::feed::{Feed, FeedEvent, FeedSource};
 use super::read_ahead::ReadAhead;
 use super::unacked::{DeliveryOrigin, Unacked};
 use crate::context::ConnectionContext;
@@ -109,7 +109,8 @@ impl Consumer {
         match (&self.refill, self.requested) {
             (Refill::Pending | Refill::Canceled | Refill::Ready(..), _) => {}
             (_, Some(known)) => {
-                if is_starved && known != credit {
+                // Streams and replies have no credit to withdraw.
+                if (is_starved || self.attachment.is_some()) && known != credit {
                     self.requested = Some(credit);
                     self.feed.update(credit);
                 }
@@ -119,10 +120,10 @@ impl Consumer {
                 let read_ahead = if may_read_ahead { self.read_ahead.count(now) } else { 0 };
                 if is_starved {
                     (self.requested, self.requested_at) = (Some(credit), now);
-                    self.feed.request(Demand { credit, read_ahead });
+                    self.feed.request(credit, read_ahead);
                 } else if self.undelivered.len() * 2 < read_ahead as usize {
                     (self.refill, self.requested_at) = (Refill::Pending, now);
-                    self.feed.request(Demand { credit: 0, read_ahead });
+                    self.feed.request(0, read_ahead);
                 }
             }
         }

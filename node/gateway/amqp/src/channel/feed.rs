@@ -41,12 +41,13 @@ pub(super) struct Demand {
     pub(super) credit: usize,
     /// The number of further messages that the channel can buffer.
     pub(super) read_ahead: u32,
+    /// Counts the requests. Each is for one batch.
+    number: u64,
 }
 
 /// A handle to the task that fetches messages for one AMQP consumer. Dropping it stops the task
 /// gracefully.
 pub(super) struct Feed {
-    /// Each notification requests one batch.
     demand: watch::Sender<Demand>,
     task: JoinHandle<()>,
 }
@@ -57,6 +58,8 @@ struct FeedSink {
     conn: Arc<ConnectionContext>,
     origin: Arc<DeliveryOrigin>,
     demand: watch::Receiver<Demand>,
+    /// The number of the last request that was taken.
+    taken: u64,
     events: mpsc::Sender<FeedEvent>,
 }
 
@@ -68,7 +71,8 @@ impl Feed {
         events: mpsc::Sender<FeedEvent>,
     ) -> Self {
         let (sender, demand) = watch::channel(Demand::default());
-        let sink = FeedSink { conn: Arc::clone(conn), origin: Arc::clone(origin), demand, events };
+        let (conn, origin) = (Arc::clone(conn), Arc::clone(origin));
+        let sink = FeedSink { conn, origin, demand, taken: 0, events };
         let task = match source {
             FeedSource::Queue(attached) => tokio::spawn(attached.run(sink)),
             FeedSource::Stream(reader) => tokio::spawn(reader.run(sink)),
@@ -78,8 +82,8 @@ impl Feed {
     }
 
     /// Asks the consumer's fetch task for one batch.
-    pub(super) fn request(&self, demand: Demand) {
-        self.demand.send_replace(demand);
+    pub(super) fn request(&self, credit: usize, read_ahead: u32) {
+        self.demand.send_modify(|it| *it = Demand { credit, read_ahead, number: it.number + 1 });
     }
 
     /// Whether the last request was for more messages than the consumer had credit for.
@@ -89,10 +93,7 @@ impl Feed {
 
     /// Changes the credit of the pending request, without asking for another batch.
     pub(super) fn update(&self, credit: usize) {
-        self.demand.send_if_modified(|known| {
-            known.credit = credit;
-            false
-        });
+        self.demand.send_modify(|known| known.credit = credit);
     }
 
     pub(super) fn stop(self) -> JoinHandle<()> {
@@ -104,8 +105,13 @@ impl FeedSink {
     /// Waits until the AMQP channel asks for more messages, and returns how many. Returns `None` if
     /// the consumer has stopped.
     async fn next_demand(&mut self) -> Option<usize> {
-        self.demand.changed().await.ok()?;
-        Some(MESSAGES_MAX.min(self.demand.borrow().credit))
+        loop {
+            self.demand.changed().await.ok()?;
+            let Demand { credit, number, .. } = *self.demand.borrow();
+            if std::mem::replace(&mut self.taken, number) != number {
+                return Some(MESSAGES_MAX.min(credit));
+            }
+        }
     }
 
     /// Runs `work`, but cancels it and returns `None` if the AMQP consumer is stopped first.

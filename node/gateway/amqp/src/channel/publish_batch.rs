@@ -150,10 +150,9 @@ impl StoreRound {
         Arc::new(Self { conn, host, publisher, attempt, confirms, may_duplicate })
     }
 
-    /// As [`Publisher::batch_interval`]. New credentials need a new round.
-    pub(super) fn batch_interval(&self, in_flight: usize) -> Option<Duration> {
-        let is_current = Arc::ptr_eq(&self.host, &self.conn.host());
-        self.publisher.batch_interval(in_flight).filter(|_| is_current)
+    /// As [`Publisher::has_room`]. New credentials need a new round.
+    pub(super) fn has_room(&self) -> bool {
+        Arc::ptr_eq(&self.host, &self.conn.host()) && self.publisher.has_room()
     }
 
     pub(super) fn is_congested(&self) -> bool {

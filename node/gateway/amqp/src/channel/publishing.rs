@@ -16,7 +16,6 @@ use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use kontiki_broker::queues::MESSAGES_MAX;
 use kontiki_broker::{WriteSlot, WriteWindow};
-use tokio::time::{Instant, timeout_at};
 
 use super::publish_batch::{Batch, PendingPublish, PublishOutcome, StoreRound};
 use crate::command::{Content, Cost};
@@ -32,8 +31,6 @@ pub(super) struct PublishPipeline {
     conn: Arc<ConnectionContext>,
     channel: u16,
     pending: VecDeque<PendingPublish>,
-    /// The memory of `pending`.
-    pending_bytes: usize,
     in_flight: FuturesOrdered<BoxFuture<'static, Batch>>,
     /// The numbers of the messages in flight.
     numbers: Range<usize>,
@@ -42,7 +39,6 @@ pub(super) struct PublishPipeline {
     slots: VecDeque<(usize, WriteSlot)>,
     /// The attempt of the batches in flight; `None` while they are being retried.
     round: Option<Arc<StoreRound>>,
-    last_start: Instant,
     /// Caches the permission check within one batch: the last publish that passed it. Later
     /// publishes to the same exchange skip the check.
     checked: Option<Arc<basic::Publish>>,
@@ -58,13 +54,11 @@ impl PublishPipeline {
             conn: Arc::clone(conn),
             channel,
             pending: VecDeque::new(),
-            pending_bytes: 0,
             in_flight: FuturesOrdered::new(),
             numbers: 0..0,
             window: WriteWindow::default(),
             slots: VecDeque::new(),
             round: None,
-            last_start: Instant::now(),
             checked: None,
             confirmed: None,
             has_failed: false,
@@ -100,31 +94,22 @@ impl PublishPipeline {
     }
 
     pub(super) fn add(&mut self, entries: impl IntoIterator<Item = PendingPublish>) {
-        for entry in entries {
-            self.pending_bytes += entry.cost.memory.bytes();
-            self.pending.push_back(entry);
-        }
+        self.pending.extend(entries);
     }
 
-    /// Returns when the next batch may start; `None` if another must complete first.
-    fn next_start(&self) -> Option<Instant> {
-        let next = self.pending.front()?;
-        if self.in_flight.is_empty() {
-            return Some(self.last_start);
-        }
+    /// Whether the next batch may start before another has completed.
+    fn may_start(&self) -> bool {
+        let Some(next) = self.pending.front() else { return false };
         // A direct reply bypasses the queues, so only waiting keeps it behind earlier messages.
-        let round = self.round.as_ref().filter(|_| next.reply_address().is_none())?;
-        if !self.window.is_open() && round.is_congested() {
-            return None;
-        }
-        let interval = round.batch_interval(self.in_flight.len())?;
-        let is_full = self.pending_bytes >= BATCH_BYTES_MAX;
-        Some(if is_full { self.last_start } else { self.last_start + interval })
+        let round = self.round.as_ref().filter(|_| next.reply_address().is_none());
+        self.in_flight.is_empty()
+            || round
+                .is_some_and(|it| (self.window.is_open() || !it.is_congested()) && it.has_room())
     }
 
-    /// Starts storing the next batch of publishes, if it is due.
+    /// Starts storing the publishes that have arrived, if there is room.
     pub(super) fn start(&mut self) {
-        if self.next_start().is_none_or(|due| due > Instant::now()) {
+        if !self.may_start() {
             return;
         }
         let begin = || StoreRound::new(&self.conn, Arc::default(), self.confirmed.is_some());
@@ -144,20 +129,18 @@ impl PublishPipeline {
         self.in_flight.push_back(round.store(Batch::new(self.numbers.end, entries), MESSAGES_MAX));
         self.numbers.end += count;
         self.slots.push_back((self.numbers.end, self.window.start(bytes)));
-        self.pending_bytes -= bytes;
-        (self.last_start, self.checked) = (Instant::now(), None);
+        self.checked = None;
     }
 
-    /// Waits until the oldest batch is stored or the next one is due. Sends the publisher confirms
+    /// Waits until the oldest batch is stored or the next one may start. Sends the publisher confirms
     /// and `basic.return` frames of the stored batches. Cancel safe.
     pub(super) async fn complete_batch(&mut self) -> Result<(), AmqpError> {
         if self.in_flight.is_empty() {
             return std::future::pending().await;
         }
-        let oldest = match self.next_start() {
-            None => self.in_flight.next().await,
-            Some(due) if due <= Instant::now() => self.take_completed(),
-            Some(due) => timeout_at(due, self.in_flight.next()).await.unwrap_or(None),
+        let oldest = match self.may_start() {
+            true => self.take_completed(),
+            false => self.in_flight.next().await,
         };
         let Some(mut batch) = oldest else { return Ok(()) };
         while let Some(next) = self.take_completed() {
@@ -188,7 +171,7 @@ impl PublishPipeline {
         let mut frames = Frames::new(self.channel);
         let result = self.write_confirms(&batch.entries, &mut frames);
         self.conn.output.respond(frames);
-        result.inspect_err(|_| (self.pending, self.pending_bytes) = (VecDeque::new(), 0))
+        result.inspect_err(|_| self.pending = VecDeque::new())
     }
 
     fn take_completed(&mut self) -> Option<Batch> {

@@ -2,9 +2,10 @@
 //! so failures are retried here for up to one lease duration.
 //!
 //! For the same reason, no client waits for an ack. Most of a commit's cost is independent of its
-//! size, so a busy consumer's acks are sent together, once per `amqp.ack_interval_ms`.
+//! size, so a busy consumer's acks are sent together, once per `amqp.ack_interval_ms`. The leader
+//! may use the rest of that time to wait for another write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,14 +32,19 @@ pub(super) fn requeue(failed: bool) -> Action {
 }
 
 /// Sends settlements, retrying transient errors. Returns false if it gave up.
-pub(super) async fn settle(conn: &ConnectionContext, queue: &str, settlements: &[Settle]) -> bool {
+pub(super) async fn settle(
+    conn: &ConnectionContext,
+    queue: &str,
+    settlements: &[Settle],
+    deferred_until: Option<Instant>,
+) -> bool {
     let deadline = Instant::now() + Duration::from_millis(conn.options.lease_ms.into());
     let all_requeues = settlements.iter().all(|settlement| is_requeue(&settlement));
     loop {
         let host = conn.host();
         let settled = match all_requeues {
             true => host.session().release_held(queue, settlements.to_vec()).await,
-            false => host.session().settle(queue, settlements.to_vec()).await,
+            false => host.session().settle_by(queue, settlements.to_vec(), deferred_until).await,
         };
         let Err(error) = settled else { return true };
         if !error.is_retryable() || error.code == Code::STOPPING || Instant::now() >= deadline {
@@ -81,6 +87,10 @@ pub(super) struct Settler {
     is_urgent: bool,
     /// The time until which the others are buffered.
     deferred_until: Instant,
+    /// When the oldest of them was buffered.
+    buffered_at: Instant,
+    /// The queues whose leaders may be keeping settlements of this channel.
+    deferring: BTreeSet<Arc<str>>,
     calls: FuturesUnordered<BoxFuture<'static, (Vec<Settle>, bool)>>,
     in_flight: usize,
     requeues: PendingRequeues,
@@ -96,6 +106,8 @@ impl Settler {
             buffered,
             is_urgent: false,
             deferred_until: Instant::now(),
+            buffered_at: Instant::now(),
+            deferring: BTreeSet::new(),
             calls,
             in_flight: 0,
             requeues: PendingRequeues::default(),
@@ -118,6 +130,9 @@ impl Settler {
         action: Action,
     ) {
         if let Some(receipt) = receipt {
+            if self.buffered.is_empty() {
+                self.buffered_at = Instant::now();
+            }
             let settlements = self.buffered.entry(Arc::clone(queue)).or_default();
             let settlement = Settle { receipt, action, cause: None };
             if is_requeue(&&settlement) {
@@ -156,20 +171,33 @@ impl Settler {
         self.requeues.count == 0 && self.in_flight < IN_FLIGHT_MAX
     }
 
+    /// Has all settlements stored without a further delay, because the client waits for them.
+    pub(super) fn flush(&mut self) {
+        for queue in std::mem::take(&mut self.deferring) {
+            self.conn.host().session().flush_settlements(&queue);
+        }
+        self.is_urgent |= !self.buffered.is_empty();
+        self.start();
+    }
+
     /// Sends the buffered settlements.
     pub(super) fn start(&mut self) {
-        if !self.buffered.is_empty() {
-            let interval = Duration::from_millis(self.conn.options.ack_interval_ms);
-            (self.is_urgent, self.deferred_until) = (false, Instant::now() + interval);
+        if self.buffered.is_empty() {
+            return;
         }
+        let (now, interval) =
+            (Instant::now(), Duration::from_millis(self.conn.options.ack_interval_ms));
+        let until = Some(self.buffered_at + interval).filter(|it| now < *it && !self.is_urgent);
+        (self.is_urgent, self.deferred_until) = (false, now + interval);
         for (queue, all) in std::mem::take(&mut self.buffered) {
+            self.deferring.extend(until.map(|_| Arc::clone(&queue)));
             self.in_flight += all.len();
             let mut all = all.into_iter();
             while all.len() > 0 {
                 let chunk: Vec<Settle> = all.by_ref().take(MESSAGES_MAX).collect();
                 let (conn, queue) = (Arc::clone(&self.conn), Arc::clone(&queue));
                 self.calls.push(Box::pin(async move {
-                    let succeeded = settle(&conn, &queue, &chunk).await;
+                    let succeeded = settle(&conn, &queue, &chunk, until).await;
                     (chunk, succeeded)
                 }));
             }
@@ -184,10 +212,13 @@ impl Settler {
         self.in_flight -= chunk.len();
         self.requeues.count -= chunk.iter().filter(is_requeue).count();
         self.has_failed |= !succeeded;
+        if self.calls.is_empty() {
+            self.deferring.clear();
+        }
     }
 
     pub(super) async fn finish(&mut self) {
-        self.start();
+        self.flush();
         while !self.is_idle() {
             self.complete_next().await;
         }

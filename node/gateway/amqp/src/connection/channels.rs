@@ -14,7 +14,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::assembly::{ContentHeader, FrameAssembler};
-use super::linger::Arrivals;
 use crate::channel::Channel;
 use crate::command::{COMMAND_BYTES, ChannelRequest, Command, Cost};
 use crate::context::ConnectionContext;
@@ -53,9 +52,6 @@ impl ChannelSlot {
 
 /// The open channels of one connection.
 pub(super) struct Channels {
-    /// Statistics about recently received commands, used to decide when to read from the socket
-    /// again.
-    pub(super) arrivals: Arrivals,
     conn: Arc<ConnectionContext>,
     channel_max: u16,
     slots: BTreeMap<u16, ChannelSlot>,
@@ -76,7 +72,6 @@ pub(super) struct Channels {
 impl Channels {
     pub(super) fn new(conn: &Arc<ConnectionContext>) -> Self {
         Self {
-            arrivals: Arrivals::default(),
             conn: Arc::clone(conn),
             channel_max: conn.registration.info().channel_max,
             slots: BTreeMap::new(),
@@ -291,14 +286,6 @@ impl Channels {
     }
 
     fn push(&mut self, channel: u16, request: ChannelRequest, memory: Share) {
-        match request {
-            ChannelRequest::Publish(_) => self.arrivals.messages += 1,
-            ChannelRequest::Method(_)
-            | ChannelRequest::Discarded(_)
-            | ChannelRequest::Flush { .. }
-            | ChannelRequest::AwaitFlushes(_) => self.arrivals.has_method = true,
-        }
-        self.arrivals.bytes += memory.bytes();
         let cost = Cost { backlog: Some(self.conn.backlog.add(memory.bytes())), memory };
         let batch = &mut self.slot(channel).batch;
         batch.push(Command { request, cost });

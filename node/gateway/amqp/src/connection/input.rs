@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use kontiki_broker::memory::{Memory, Share};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::time::timeout;
@@ -17,8 +16,6 @@ const READ_BYTES_MAX: usize = 256 << 10;
 /// A read of more than this many bytes gives up its buffer after [`IDLE_TIMEOUT`].
 const IDLE_READ_BYTES_MAX: usize = 2 << 10;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Reading without waiting stops once the buffer holds at least this many bytes.
-const STEP_BYTES_MAX: usize = 1 << 20;
 /// Maximum frame size before `frame_max` is negotiated. A login may carry a long token.
 const HANDSHAKE_FRAME_MAX: usize = 16 << 10;
 
@@ -67,15 +64,6 @@ impl Input {
     /// Discards the buffered bytes.
     pub(super) fn discard(&mut self) {
         self.start = self.buffer.len();
-    }
-
-    /// Reads the available bytes without waiting. EOF is reported by the next [`fill`](Self::fill),
-    /// so that the frames before it are still processed.
-    pub(super) fn fill_now(&mut self) {
-        self.read_size = self.read_size.max(READ_BYTES_MAX / 4);
-        while let Some(Ok(())) = self.fill().now_or_never()
-            && self.buffer.len() < STEP_BYTES_MAX
-        {}
     }
 
     /// Waits for more bytes. Cancel safe.

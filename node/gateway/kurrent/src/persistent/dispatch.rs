@@ -93,7 +93,7 @@ impl QueueOperations for Dispatch {
             let mut backlog = turn.lock().await;
             let max = receive.max.min(backlog.turn_length());
             // The next receive may have to wait for its turn.
-            let receive = Receive { max, read_ahead: 0, is_pipelined: false, ..receive };
+            let receive = Receive { max, credit: None, is_standing: false, ..receive };
             let received = QueueOperations::receive(&session, receive).await;
             backlog.record(max, received.as_ref().map_or(0, Vec::len));
             received

@@ -10,6 +10,8 @@ use kontiki_shards::PartitionLocation;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
+use super::credit::CreditState;
+
 /// How long after sending a successful heartbeat a node relies on its consumers being attached.
 /// Shorter than the time after which a leader detaches them.
 pub(super) const CONFIRMED_FOR: Duration = Duration::from_millis(2_400);
@@ -28,6 +30,7 @@ pub struct Attachment {
     /// Held during a receive or an attach, so that an attach reports all received leases.
     pub(super) turn: tokio::sync::Mutex<()>,
     state: Mutex<AttachmentState>,
+    credit: Mutex<CreditState>,
     is_listed: AtomicBool,
 }
 
@@ -53,8 +56,6 @@ pub(super) struct AttachmentState {
     pub(super) unseen_from: u64,
     /// Whether the leader may have granted leases that were not received, or detached the consumer.
     pub(super) is_in_doubt: bool,
-    /// Whether the leader may hold leases for the consumer's next receive.
-    pub(super) has_more: bool,
     /// Whether a leader has known the consumer only in memory, so that not all its leases name it.
     pub(super) was_in_memory: bool,
 }
@@ -74,9 +75,9 @@ impl Attachment {
     /// Creates a consumer of `queue`. An exclusive one excludes all others.
     #[must_use]
     pub fn new(queue: &str, id: &str, priority: i32, is_exclusive: bool) -> Arc<Self> {
-        let (turn, state, is_listed) = Default::default();
+        let (turn, state, credit, is_listed) = Default::default();
         let (queue, id) = (queue.into(), id.into());
-        Arc::new(Self { queue, id, priority, is_exclusive, turn, state, is_listed })
+        Arc::new(Self { queue, id, priority, is_exclusive, turn, state, credit, is_listed })
     }
 
     /// Returns the key by which the consumer's leases name it; 0 before its first request.
@@ -99,8 +100,24 @@ impl Attachment {
     /// Gives up the messages that the leader has leased for the next receive. Call it when earlier
     /// ones are returned undelivered, so that they are not overtaken.
     pub fn discard_unseen(&self) {
-        let mut state = self.state();
-        state.is_in_doubt |= state.has_more;
+        self.credit().cancel();
+    }
+
+    /// Changes the credit of the pending [standing](crate::Receive::is_standing) receive. The
+    /// leader may already have used credit that this withdraws.
+    pub fn set_credit(&self, credit: u32) {
+        self.credit().set_credit(credit);
+    }
+
+    pub(crate) fn credit(&self) -> MutexGuard<'_, CreditState> {
+        self.credit.lock().expect("nothing panics under this lock")
+    }
+
+    /// Makes the next request return the leases of a canceled receive. Returns whether there was one.
+    pub(super) fn doubt_unseen(&self) -> bool {
+        let has_unseen = std::mem::take(&mut self.credit().has_unseen);
+        self.state().is_in_doubt |= has_unseen;
+        has_unseen
     }
 
     /// Whether a detach was attempted.

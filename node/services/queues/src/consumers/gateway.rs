@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_shards::boxed;
-use kontiki_shards::wire::{self, Consumer, ConsumerEvent, DeliveredMessage, call};
+use kontiki_shards::wire::{self, Consumer, ConsumerEvent, call};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, Tasks};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{self, DetachCause, QueueSettings};
@@ -14,7 +14,9 @@ use tokio::time::Instant;
 
 use super::attachment::{Attachment, AttachmentState, CONFIRMED_FOR, Phase, random_key};
 use super::change::{detach_all, detached_error};
+use super::credit::CreditState;
 use crate::consumers::millis;
+use crate::delivery::leased::Leased;
 use crate::limits::CONSUMER_BYTES_MAX;
 use crate::lookup::{queue_error, unknown_queue};
 use crate::state::Queues;
@@ -94,8 +96,7 @@ impl Queues {
             let feature = "an exclusive consumer";
             self.node.validate_level(FeatureLevel::SQS_AMQP, feature, Code::INVALID_FIELD)?;
         }
-        // The consumer is not receiving, and a new leader would not return these leases.
-        consumer.discard_unseen();
+        consumer.doubt_unseen();
         if self.assign_key(consumer, location)?.is_confirmed() {
             return Ok(());
         }
@@ -136,19 +137,42 @@ impl Queues {
         }
     }
 
-    /// Attaches or resumes a consumer at the leader. The caller holds the consumer's turn.
+    /// Like [`Self::resume`]. A consumer that was detached becomes a new one.
     async fn confirm(
         &self,
         consumer: &Attachment,
         location: PartitionLocation,
     ) -> Result<AttachmentState, Error> {
-        let (sent_at, attachment) = (Instant::now(), {
+        let result = self.resume(consumer, location).await;
+        let mut state = consumer.state();
+        let is_refused = result.as_ref().is_err_and(|it| it.code == Code::CONSUMER_DETACHED);
+        if is_refused && state.phase != Phase::Detached {
+            self.attachments.remove(state.key);
+            let (location, was_in_memory) = (state.location, state.was_in_memory);
+            *state = AttachmentState { location, was_in_memory, ..Default::default() };
+            drop(state);
+            *consumer.credit() = CreditState::default();
+        }
+        result
+    }
+
+    /// Attaches or resumes a consumer at the leader. The caller holds the consumer's turn.
+    async fn resume(
+        &self,
+        consumer: &Attachment,
+        location: PartitionLocation,
+    ) -> Result<AttachmentState, Error> {
+        let (sent_at, (attachment, is_in_doubt)) = (Instant::now(), {
             let mut state = consumer.state();
             state.epoch += u32::from(state.is_in_doubt && state.is_stored());
-            state.has_more &= !state.is_in_doubt;
             state.was_in_memory |= !self.node.supports(FeatureLevel::STORED_CONSUMERS);
-            self.to_wire(consumer, &state)
+            (self.to_wire(consumer, &state), state.is_in_doubt)
         });
+        if is_in_doubt {
+            // The new epoch ends the leases that its standing receive has not passed on.
+            consumer.discard_unseen();
+            consumer.doubt_unseen();
+        }
         let event = if consumer.is_exclusive { ConsumerEvent::Sole } else { ConsumerEvent::Alive };
         let response = self.send_event(location, &consumer.id, event, Some(attachment)).await;
         let mut state = consumer.state();
@@ -156,31 +180,38 @@ impl Queues {
             _ if state.phase == Phase::Detached => return Err(detached_error()),
             Ok(Some(_)) => state.phase = Phase::Stored(sent_at),
             Ok(None) => state.was_in_memory = true,
-            Err(error) => {
-                if error.code == Code::CONSUMER_DETACHED {
-                    self.attachments.remove(state.key);
-                    let (location, was_in_memory) = (state.location, state.was_in_memory);
-                    *state = AttachmentState { location, was_in_memory, ..Default::default() };
-                }
-                return Err(error);
-            }
+            Err(error) => return Err(error),
         }
         state.is_in_doubt = false;
         Ok(*state)
     }
 
-    /// Runs a connected consumer's receive. `receive` takes its identity and, if it is stored,
-    /// whether its last response announced more. It also returns the message that was leased last.
-    pub(crate) async fn receive_as<T, F>(
+    /// Returns the messages that a consumer does not take to their queue, so that others get them.
+    /// Its own next request reports any error.
+    async fn return_unseen(self: Arc<Self>, consumer: Arc<Attachment>, is_stalled: bool) {
+        // A stalled consumer's receive may hold the turn, but takes nothing more.
+        let (turn, state) = (consumer.turn.try_lock(), *consumer.state());
+        if let Some(location) = state.location.filter(|_| state.is_stored())
+            && (turn.is_ok() || is_stalled)
+            && consumer.doubt_unseen()
+            && self.resume(&consumer, location).await.is_err_and(|error| error.is_retryable())
+        {
+            consumer.credit().has_unseen = true;
+        }
+    }
+
+    /// Runs a connected consumer's receive. `receive` takes its identity, and whether it is stored.
+    pub(crate) async fn receive_as<F>(
         &self,
         consumer: &Arc<Attachment>,
         location: PartitionLocation,
-        receive: impl FnOnce((u64, u32, u64), Option<bool>) -> F,
-    ) -> Result<Option<T>, Error>
+        receive: impl FnOnce(Option<(u64, u32, u64)>, bool) -> F,
+    ) -> Result<Option<Leased>, Error>
     where
-        F: Future<Output = Result<(T, Option<DeliveredMessage>), Error>>,
+        F: Future<Output = Result<Leased, Error>>,
     {
         let _turn = consumer.turn.lock().await;
+        consumer.doubt_unseen();
         let mut state = self.assign_key(consumer, location)?;
         let is_new = !state.is_stored() && !state.was_in_memory;
         if state.is_in_doubt || is_new && self.node.supports(FeatureLevel::STORED_CONSUMERS) {
@@ -189,10 +220,9 @@ impl Queues {
             consumer.state().was_in_memory = true;
         }
         let checked = async {
-            let continues = state.is_stored().then_some(state.has_more);
-            let (received, last) =
-                receive((state.key, state.epoch, state.unseen_from), continues).await?;
-            consumer.state().has_more = last.is_some_and(|last| last.has_more == Some(true));
+            let identity = Some((state.key, state.epoch, state.unseen_from));
+            let received = receive(identity, state.is_stored()).await?;
+            let last = received.delivered.iter().map(|message| message.lease).max();
             let Some(last) = last else { return Ok(received) };
             // If this node was paused or cut off, another consumer may have these messages by now.
             let is_unconfirmed = state.is_stored() && !consumer.state().is_confirmed();
@@ -201,13 +231,15 @@ impl Queues {
             {
                 return Err(detached_error());
             }
-            consumer.state().unseen_from = last.lease + 1;
+            consumer.state().unseen_from = last + 1;
             Ok(received)
         };
         let error = match checked.await {
             Ok(received) => return Ok(Some(received)),
             Err(error) => error,
         };
+        // Messages that were just returned must not be overtaken by those in the inbox.
+        consumer.discard_unseen();
         let (mut state, is_refused) = (consumer.state(), error.code == Code::CONSUMER_DETACHED);
         state.is_in_doubt |= is_refused || state.is_stored() && error.kind != Kind::Throttled;
         // The next receive finds out whether the consumer was detached or only lacks a row so far.
@@ -230,6 +262,7 @@ impl Queues {
     ) -> Result<bool, Error> {
         let state = *consumer.state();
         consumer.state().phase = Phase::Detached;
+        consumer.discard_unseen();
         let Some(location) = state.location else { return Ok(false) };
         let auto_deletes =
             || self.queue_settings(location.partition).is_some_and(|it| it.auto_delete);
@@ -333,6 +366,11 @@ async fn send_heartbeat(
 ) {
     let stored = consumers.into_iter().filter_map(|consumer| {
         let state = *consumer.state();
+        let is_stalled = consumer.credit().cancel_if_stalled();
+        if consumer.credit().has_unseen {
+            let returning = Arc::clone(&queues).return_unseen(Arc::clone(&consumer), is_stalled);
+            queues.node.spawn("unseen leases", returning);
+        }
         state.is_stored().then(|| (state.key, Arc::downgrade(&consumer)))
     });
     let (stored, sent_at): (Vec<_>, _) = (stored.collect(), Instant::now());

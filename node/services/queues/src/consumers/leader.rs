@@ -21,7 +21,7 @@ use crate::consumers::{
     CONSUMERS_MAX, ConsumerStats, ConsumerTracker, DeleteReason, exclusive_consumer_error,
     in_use_error,
 };
-use crate::delivery::waiter::Identity;
+use crate::delivery::scheduler::Identity;
 use crate::messages::message::group_hash;
 use crate::state::Queues;
 

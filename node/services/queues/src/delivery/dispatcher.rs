@@ -1,522 +1,276 @@
-//! Serves receive requests in batches. On the leader, one task per queue leases messages for all
-//! waiting requests in a single Raft command. While the queue is empty, that command is kept in
-//! [`prepared`](crate::delivery::prepared) and proposed together with the next send. Several commands can be
-//! in flight; see `pipeline`.
+//! Connects a queue's [`Scheduler`] to its leader: submits its lease commands, and hands their
+//! results to the pending receives. A `task` tells it of changes of the queue.
 //!
-//! Receives are served by consumer priority, and in arrival order within a priority, or
-//! round-robin (see `rotation`) if they report their consumer's credit. The `plan` module
-//! decides which consumers the queue's settings allow to be served.
-//!
-//! Memory: about 300 bytes per waiting receive request. A node allows at most
-//! `broker.fetch.waiting_max` long polls; requests without a wait time have only a per-queue limit.
+//! The scheduler's lock is taken under that of a proposal pipeline, so nothing may be routed while
+//! it is held. A node allows at most `broker.fetch.waiting_max` long polls; receives without a wait
+//! time have only a limit per queue.
 
-mod batch;
-mod demand;
-mod idle;
-mod pipeline;
-mod plan;
-mod rotation;
-mod sweep;
+mod task;
 
-use std::cmp::Reverse;
-use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use kontiki_raft::Shard;
-use kontiki_shards::{Code, Error, Kind, PartitionWatch, QuorumShortfall};
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_raft::{Applied, ProposeError, Sequence, Shard, Timing};
+use kontiki_shards::standing::Credit;
+use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read as partitions;
-use kontiki_state::queue::{Grant, QueueSettings, QueueState, read as rows};
+use kontiki_state::queue::{Command, ConsumerWakeup, Grant, Reply};
+use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::PartitionId;
-use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
-use self::demand::Credits;
-use self::idle::WakeEvent;
-use self::pipeline::InFlight;
-use self::rotation::Rotation;
-use self::sweep::SweepSchedule;
+use super::leased::LeaseGuard;
+use super::scheduler::{LeaseCommand, LeaseOutcome, ReceiveParams, Scheduler};
 use crate::consumers::ConsumerTracker;
-use crate::consumers::change::detached_error;
-use crate::delivery::leased::LeaseGuard;
-use crate::delivery::prepared::PreparedSlot;
-use crate::delivery::waiter::{DispatcherHandle, ReceiveWaiter};
 use crate::state::Queues;
-use crate::writing::pacing::Pace;
 
-/// Capacity of the channel that carries receive requests to the task that serves them for one
-/// queue.
-const QUEUED_MAX: usize = 32_768;
-/// Maximum number of receive requests that one lease command serves.
-const RECEIVES_PER_COMMAND: usize = 256;
-/// The task that serves a queue's receive requests exits after this long without one.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long to wait for a queue that is in the catalog but not yet on its shard.
-const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
-/// Polling interval while waiting for a queue's creation or for a quorum.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long lower-priority consumers wait after a consumer was served, so that it has time to
-/// request more messages. Not used between consumers that report their credit.
-const PRIORITY_GRACE: Duration = Duration::from_millis(10);
+/// Maximum number of pending receives per queue.
+const RECEIVES_MAX: usize = 65_536;
 
-impl Queues {
-    /// Passes a receive request to the task that leases messages for a queue that this node leads.
-    pub(crate) fn wait_for_messages(
-        self: &Arc<Self>,
-        replica: &Shard,
-        queue: PartitionId,
-        waiter: ReceiveWaiter,
-    ) -> Result<(), Error> {
-        let lock = || self.dispatchers.0.lock().expect("nothing panics under this lock");
-        let mut dispatchers = lock();
-        if dispatchers.get(&queue).is_none_or(|known| known.shard != replica.id()) {
-            // All receives take this lock, so get the row below into the cache without it.
-            drop(dispatchers);
-            let (view, space) = replica.view();
-            partitions::partition(view.as_ref(), space, queue)?;
-            dispatchers = lock();
-        }
-        if dispatchers.get(&queue).is_none_or(|known| known.shard != replica.id()) {
-            // This node may lead both shards of a move. The task of the other one then ends.
-            let (view, space) = replica.view();
-            if partitions::partition(view.as_ref(), space, queue)?.is_some_and(|it| it.is_moving())
-            {
-                return Err(Error::moved());
-            }
-            dispatchers.remove(&queue);
-        }
-        let dispatcher =
-            dispatchers.entry(queue).or_insert_with(|| self.spawn_dispatcher(replica, queue));
-        match dispatcher.waiters.try_send(waiter) {
-            Ok(()) => Ok(()),
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                let retry_ms = self.node.options.fetch.retry_after_ms;
-                Err(Error::throttled("pending receives per queue", QUEUED_MAX, retry_ms))
-            }
-            // The dispatcher task panicked. A new one answers until the node has stopped.
-            Err(mpsc::error::TrySendError::Closed(waiter)) => {
-                *dispatcher = self.spawn_dispatcher(replica, queue);
-                dispatcher
-                    .waiters
-                    .try_send(waiter)
-                    .map_err(|_| Error::internal("queue dispatcher exited immediately"))
-            }
-        }
+/// The dispatchers of the queues that this node leads, while they have receives.
+#[derive(Default)]
+pub(crate) struct Dispatchers(Mutex<DispatcherMap>);
+
+type DispatcherMap = HashMap<PartitionId, Arc<Dispatcher>>;
+
+impl Dispatchers {
+    fn lock(&self) -> MutexGuard<'_, DispatcherMap> {
+        self.0.lock().expect("nothing panics under this lock")
     }
 
-    /// Whether a receive request waits for a queue's messages, or did so within [`IDLE_TIMEOUT`].
-    pub(crate) fn has_dispatcher(&self, queue: PartitionId) -> bool {
-        self.dispatchers.0.lock().expect("nothing panics under this lock").contains_key(&queue)
+    pub(crate) fn get(&self, queue: PartitionId) -> Option<Arc<Dispatcher>> {
+        self.lock().get(&queue).cloned()
     }
 
-    fn spawn_dispatcher(self: &Arc<Self>, replica: &Shard, queue: PartitionId) -> DispatcherHandle {
-        let pace = Pace::new();
-        let (sender, waiters) = mpsc::channel(QUEUED_MAX);
-        let term = replica.role().term;
-        let dispatcher = Dispatcher {
-            queues: Arc::clone(self),
-            replica: replica.clone(),
-            queue,
-            waiters,
-            waiting: VecDeque::new(),
-            in_flight: InFlight::default(),
-            response_max: usize::MAX,
-            has_refills: false,
-            is_serial: false,
-            schedule: SweepSchedule::default(),
-            empty_at: None,
-            blocked: false,
-            prioritized: false,
-            served: None,
-            rotation: Rotation::default(),
-            is_fifo: false,
-            is_single_active: false,
-            checked_revision: None,
-            credits: Credits::default(),
-            consumers: self.consumers.get_or_create(queue, replica.id(), term),
-            slot: self.prepared.open(replica.id(), queue),
-            pace: Arc::clone(&pace),
-            term,
-            opened: Instant::now(),
+    /// Call it right after submitting a command that may make messages available.
+    pub(crate) fn announce(&self, replica: &Shard, event: ConsumerWakeup) {
+        let (ConsumerWakeup::Messages(queue, _) | ConsumerWakeup::Unblocked(queue)) = event;
+        let Some(dispatcher) = self.get(queue).filter(|it| it.replica.id() == replica.id()) else {
+            return;
         };
-        self.node.spawn("queue dispatcher", dispatcher.run());
-        DispatcherHandle { waiters: sender, pace, shard: replica.id() }
+        let mut state = dispatcher.lock();
+        if let Some(command) = state.scheduler.announce(event, Instant::now()) {
+            dispatcher.submit(&mut state, command);
+        }
     }
 }
 
-struct Dispatcher {
-    queues: Arc<Queues>,
+pub(crate) struct Dispatcher {
     replica: Shard,
     queue: PartitionId,
-    waiters: mpsc::Receiver<ReceiveWaiter>,
-    /// Ordered by priority and turn. Includes the receives that commands in flight serve.
-    waiting: VecDeque<ReceiveWaiter>,
-    in_flight: InFlight,
-    /// The number of messages that safely fit in the response to a pipelined receive.
-    response_max: usize,
-    /// Whether a receive that only reads ahead has arrived since the last command was built.
-    has_refills: bool,
-    /// Whether the last receive with a credit was not pipelined. Its consumer would miss its turns
-    /// while its command is in flight.
-    is_serial: bool,
-    schedule: SweepSchedule,
-    /// The queue's state when it was last found to have no message to lease. Leasing is tried again
-    /// only after the state changes.
-    empty_at: Option<QueueState>,
-    /// Whether all pending receive requests must wait, because none of their consumers may be
-    /// served now.
-    blocked: bool,
-    /// Whether any receive request so far has set a consumer priority other than 0.
-    prioritized: bool,
-    /// The highest priority among the consumers that were served last, whether those all
-    /// reported their credit, and the time until which consumers with a lower priority must wait.
-    served: Option<(i32, bool, Instant)>,
-    rotation: Rotation,
-    is_fifo: bool,
-    is_single_active: bool,
-    /// The revision of the queue's stored consumers in which all waiting ones were attached.
-    checked_revision: Option<u64>,
-    credits: Credits,
-    consumers: Arc<ConsumerTracker>,
-    /// While the queue is empty, holds a ready-made lease command. It is proposed together with the
-    /// next command that makes messages available.
-    slot: PreparedSlot,
-    pace: Arc<Pace>,
     term: u64,
-    opened: Instant,
+    consumers: Arc<ConsumerTracker>,
+    state: Mutex<State>,
+    /// Wakes the task.
+    wake: Notify,
 }
 
-/// A queue's state as read from storage.
-struct QueueSnapshot {
-    settings: Option<Arc<QueueSettings>>,
-    state: QueueState,
-    /// Bytes of the queue's stored batches, which may include settled messages.
-    bytes: u64,
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) scheduler: Scheduler,
+    /// The revision of the queue's stored consumers in which all receiving ones were attached.
+    checked_revision: Option<u64>,
 }
 
 impl Dispatcher {
-    async fn run(mut self) {
-        let watch = self.queues.node.hub.watch(vec![self.queue]);
-        while self.wait_for_receives().await {
-            let role = self.replica.role();
-            let shortfall = self.queues.node.router.shortfall(self.replica.id());
-            let is_stopping = self.queues.node.is_stopping();
-            if !self.in_flight.is_empty() {
-                let is_steady = role.leads && role.term == self.term && shortfall.is_none();
-                if !is_steady || is_stopping || self.in_flight.is_full() {
-                    self.in_flight.completion().await;
-                    continue;
-                }
-                if !self.waiting.iter().any(ReceiveWaiter::is_open) {
-                    tokio::select! {
-                        biased;
-                        () = self.in_flight.completion() => {}
-                        Some(waiter) = self.waiters.recv() => self.admit(waiter),
-                    }
-                    continue;
-                }
-            }
-            if is_stopping {
-                self.fail_all(&Error::stopping());
-                continue;
-            }
-            if !role.leads {
-                let leader = role.leader.map(|replica| replica.node());
-                let resource = format!("shard {}", self.replica.id());
-                // This node is no longer the leader. Exit instead of waiting, because this task's
-                // replica may be replaced before the node leads again.
-                self.close();
-                self.fail_all(&Error::not_leader(&resource, leader));
-                return;
-            }
-            self.set_term(role.term);
-            if let Some(missing) = shortfall {
-                self.wait_for_quorum(&watch, &missing).await;
-                continue;
-            }
-            match self.read_queue() {
-                Ok(Some(snapshot)) => self.dispatch(&watch, snapshot).await,
-                _ if !self.in_flight.is_empty() => self.in_flight.completion().await,
-                Ok(None) => {
-                    // The queue's creation has not been applied on its shard yet, so keep waiting.
-                    let until = Instant::now() + POLL_INTERVAL;
-                    if let WakeEvent::Receiver(Some(waiter)) = self.wait(&watch, None, until).await
-                    {
-                        self.admit(waiter);
-                    }
-                }
-                Err(error) if error.is_moved() => {
-                    self.close();
-                    return self.fail_all(&error);
-                }
-                Err(error) => self.fail_all(&error),
-            }
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("nothing panics under this lock")
+    }
+
+    fn submit(self: &Arc<Self>, state: &mut State, command: LeaseCommand) {
+        let LeaseCommand { number, requests, recipients } = command;
+        let acquire = Command::Acquire { queue: self.queue, requests, recipients };
+        let (command, dispatcher) = (shard::Command::from(acquire).encode(), Arc::clone(self));
+        let done = move |result| dispatcher.complete(&mut dispatcher.lock(), number, result);
+        let sequence = &mut Sequence::default();
+        let queued = self.replica.submit_in(sequence, command, Vec::new(), Timing::default(), done);
+        if let Err(error) = queued {
+            self.complete(state, number, Err(error));
         }
     }
 
-    /// Submits the next lease command, or waits until one may be useful.
-    async fn dispatch(&mut self, watch: &PartitionWatch, snapshot: QueueSnapshot) {
-        let mut plan = self.plan(snapshot.settings.as_deref(), &snapshot.state);
-        let unclaimed = self.unclaimed(&snapshot);
-        // Each of these rules depends on the result of the previous command.
-        let is_serial = self.is_serial
-            || self.prioritized
-            || plan.at_most.is_some()
-            || self.is_single_active
-                && (plan.only.is_none() || !snapshot.state.consumers.is_stored)
-            || snapshot.settings.as_ref().is_some_and(|settings| settings.exempts_demand());
-        if !self.in_flight.is_empty() && (is_serial || unclaimed > 0 && self.in_flight.was_short) {
-            return self.in_flight.completion().await;
-        }
-        self.report_demand(&mut plan, &snapshot).await;
-        let is_empty = snapshot.state.counts().available == 0;
-        self.empty_at.take_if(|state| *state != snapshot.state);
-        self.blocked = false;
-        let has_messages = unclaimed > 0 && self.empty_at.is_none();
-        if self.waiting.is_empty() {
-            return;
-        }
-        if has_messages && let Some(until) = self.in_flight.gathers_until() {
-            // Either event ends the pause.
-            let _ = tokio::time::timeout_at(until, self.in_flight.completion()).await;
-            return;
-        }
-        // Only `apply` knows which receives can take the available messages of an ordered queue.
-        let is_ordered = self.is_fifo || self.is_single_active;
-        let is_limited = !is_serial
-            && (unclaimed == 0 || has_messages && !is_ordered)
-            && self.queues.node.supports(FeatureLevel::PIPELINED_LEASES);
-        let response_max = self.lease_limit(&snapshot).div_ceil(3) as usize;
-        self.response_max = if is_serial { usize::MAX } else { response_max };
-        let command = self.lease_batch(&plan, &snapshot, is_limited);
-        self.blocked = command.requests.is_empty();
-        if has_messages && !self.blocked {
-            self.acquire(command, snapshot);
-            self.end_refills();
-        } else if !self.end_refills() {
-            if is_empty && !self.blocked {
-                self.empty_at = Some(snapshot.state.clone());
+    fn complete(&self, state: &mut State, number: u64, result: Result<Applied, ProposeError>) {
+        let failure = |error| Error::propose(self.replica.id(), &error);
+        let outcome = match result {
+            Ok(applied) => {
+                decode(&applied).map_or_else(LeaseOutcome::Failed, LeaseOutcome::Applied)
             }
-            self.idle(watch, &plan, snapshot, command).await;
-        }
+            Err(error @ ProposeError::Unknown) => LeaseOutcome::Failed(failure(error)),
+            Err(error) => LeaseOutcome::Refused(failure(error)),
+        };
+        state.scheduler.complete(number, outcome, Instant::now());
+        self.wake.notify_one();
     }
 
-    /// Waits while the shard has no quorum. Receive requests that time out meanwhile fail with an
-    /// error instead of returning no messages.
-    async fn wait_for_quorum(&mut self, watch: &PartitionWatch, missing: &QuorumShortfall) {
-        self.empty_at = None;
-        self.blocked = false;
-        let now = Instant::now();
-        let (late, others): (Vec<_>, _) =
-            std::mem::take(&mut self.waiting).into_iter().partition(|waiter| waiter.until <= now);
-        self.waiting = others.into();
-        for waiter in late {
-            self.result(waiter, Err(Error::no_quorum(missing)));
+    /// Records the arrival of a receive in the registry of consumers.
+    fn register(&self, params: &ReceiveParams, is_exclusive: bool) -> Result<(), Error> {
+        let (mut registry, now) = (self.consumers.lock_term(self.term), Instant::now());
+        registry.stored.is_stored |= params.identity.revision.is_some();
+        if !params.is_registered {
+            registry.record_unregistered(now);
+            return Ok(());
         }
-        if let WakeEvent::Receiver(Some(waiter)) = self.wait(watch, None, now + POLL_INTERVAL).await
-        {
-            self.admit(waiter);
-        }
-    }
-
-    /// Accepts new receives and completes expired ones. Returns true once a receive or a command is
-    /// pending, or false after the idle timeout.
-    async fn wait_for_receives(&mut self) -> bool {
-        self.finish_leases();
-        loop {
-            while let Ok(waiter) = self.waiters.try_recv() {
-                self.admit(waiter);
-            }
-            self.sweep();
-            if !self.waiting.is_empty() || !self.in_flight.is_empty() {
-                return true;
-            }
-            self.empty_at = None;
-            self.report_idle().await;
-            match tokio::time::timeout(IDLE_TIMEOUT, self.waiters.recv()).await {
-                Ok(Some(waiter)) => self.admit(waiter),
-                Ok(None) => return false,
-                Err(_) => {
-                    self.report_idle().await;
-                    let mut dispatchers =
-                        self.queues.dispatchers.0.lock().expect("nothing panics under this lock");
-                    // Hold the lock until this task is unregistered. Senders need it too, so no
-                    // receive request can slip in after this check.
-                    if self.waiters.is_empty() {
-                        self.unregister(&mut dispatchers);
-                        return false;
-                    }
-                }
-            }
-        }
-    }
-
-    fn unregister(&self, dispatchers: &mut HashMap<PartitionId, DispatcherHandle>) {
-        if dispatchers.get(&self.queue).is_some_and(|it| Arc::ptr_eq(&it.pace, &self.pace)) {
-            dispatchers.remove(&self.queue);
-        }
-    }
-
-    /// Stops accepting receive requests for this task, and moves those left in its channel to the
-    /// waiting list.
-    fn close(&mut self) {
-        let mut dispatchers =
-            self.queues.dispatchers.0.lock().expect("nothing panics under this lock");
-        self.unregister(&mut dispatchers);
-        drop(dispatchers);
-        self.waiters.close();
-        while let Ok(waiter) = self.waiters.try_recv() {
-            self.admit(waiter);
-        }
-    }
-
-    /// Registers a receive request's consumer, and adds the request to the waiting list.
-    fn admit(&mut self, mut waiter: ReceiveWaiter) {
-        let mut registry = self.consumers.lock_term(self.term);
-        let now = Instant::now();
-        registry.stored.is_stored |= waiter.identity.revision.is_some();
-        if !waiter.unregistered && !registry.has_consumer() {
+        if !registry.has_consumer() {
             self.consumers.wake();
         }
-        let may = if waiter.unregistered {
-            registry.record_unregistered(now);
-            Ok(())
-        } else {
-            let alone =
-                if waiter.sole { registry.register_sole(now, &waiter.consumer) } else { Ok(()) };
-            alone.and_then(|()| registry.register(now, &waiter.consumer, waiter.priority, true))
-        };
-        registry.record_progress(&waiter.consumer, waiter.identity.unseen_from);
-        drop(registry);
-        if let Err(error) = may {
-            return waiter.respond(Err(error));
+        if is_exclusive {
+            registry.register_sole(now, &params.consumer)?;
         }
-        if waiter.identity.key != 0 && waiter.identity.revision != self.checked_revision {
-            self.checked_revision = None;
-        }
-        if self.is_single_active {
-            // The last command may have leased nothing only because of whose receives it served.
-            self.empty_at = None;
-        }
-        self.credits.remove(&waiter.consumer);
-        self.schedule.add(waiter.until);
-        self.prioritized |= waiter.priority != 0;
-        // A receive with a short wait time must not time out because earlier ones had to wait.
-        self.blocked &= !waiter.wanted.polls && self.in_flight.is_empty();
-        self.has_refills |= waiter.wanted.max == 0;
-        if waiter.credit.is_some() {
-            self.is_serial = !waiter.is_pipelined;
-        }
-        if waiter.continues {
-            return self.take_over(waiter);
-        }
-        waiter.progress.id = self.rotation.next_turn();
-        waiter.turn = self.rotation.admit(&waiter.consumer, now);
-        self.insert(waiter);
+        registry.register(now, &params.consumer, params.priority, true)?;
+        registry.record_progress(&params.consumer, params.identity.unseen_from);
+        Ok(())
     }
 
-    /// Queues a receive request by consumer priority and turn.
-    fn insert(&mut self, waiter: ReceiveWaiter) {
-        let rank = |waiter: &ReceiveWaiter| (Reverse(waiter.priority), waiter.turn.number);
-        let before = |other: &ReceiveWaiter| rank(other) <= rank(&waiter);
-        if self.waiting.back().is_none_or(before) {
-            self.waiting.push_back(waiter);
-        } else {
-            let at = self.waiting.partition_point(before);
-            self.waiting.insert(at, waiter);
-        }
-    }
-
-    /// Removes a receive from the waiting list. Those that commands serve are near its ends.
-    fn remove(&mut self, matches: impl Fn(&ReceiveWaiter) -> bool) -> Option<ReceiveWaiter> {
-        let len = self.waiting.len();
-        let mut indexes = (0..len.div_ceil(2)).flat_map(|index| [index, len - 1 - index]);
-        let index = indexes.find(|index| matches(&self.waiting[*index]))?;
-        self.waiting.remove(index)
-    }
-
-    fn guard(&self, grants: Vec<Grant>) -> LeaseGuard {
-        LeaseGuard::new(&self.queues.node, self.replica.id(), self.queue, grants)
-    }
-
-    /// Ends a receive request or a continuation. Leases that reach no caller are released.
-    fn result(&mut self, mut waiter: ReceiveWaiter, mut result: Result<Vec<Grant>, Error>) {
-        if waiter.progress.outstanding() > 0 {
-            drop(self.guard(std::mem::take(&mut waiter.progress.granted)));
-            // After another error, the receive could be repeated and overtake these leases.
-            result = result.map_err(|_| detached_error());
-        }
-        if waiter.responder.is_none() {
-            return;
-        }
-        let mut registry = self.consumers.lock_term(self.term);
-        let grants = result.as_deref().unwrap_or(&[]);
-        if !waiter.unregistered {
-            registry.complete_receive(Instant::now(), &waiter.consumer, grants);
-        }
-        drop(registry);
-        if result.is_ok() {
-            self.credits.record(&waiter, grants.len());
-            self.rotation.record(&waiter, grants.len(), Instant::now());
-        }
-        waiter.respond(result.map(|grants| self.guard(grants)));
-    }
-
-    /// Handles a change of the Raft term. The known consumers are forgotten in a new term, so the
-    /// waiting receive requests are registered again.
-    fn set_term(&mut self, term: u64) {
-        if self.term != term {
-            self.term = term;
-            for waiter in std::mem::take(&mut self.waiting) {
-                match waiter.responder {
-                    Some(_) => self.admit(waiter),
-                    None => self.result(waiter, Err(detached_error())),
-                }
-            }
-        }
-    }
-
-    fn fail_all(&mut self, error: &Error) {
-        for waiter in std::mem::take(&mut self.waiting) {
-            self.result(waiter, Err(error.clone()));
-        }
-    }
-
-    /// Reads the queue's state and settings. `None`: the shard has not created the queue yet.
-    fn read_queue(&self) -> Result<Option<QueueSnapshot>, Error> {
-        let (view, space) = self.replica.view();
-        let partition = partitions::partition(view.as_ref(), space, self.queue)?;
-        match partition {
-            Some(state) if state.is_moving() => Err(Error::moved()),
-            Some(state) if !state.kind.is_queue() => {
-                Err(kontiki_state::Rejection::NotAQueue(self.queue).into())
-            }
-            Some(state) if state.is_live() => {
-                let queue = rows::queue(view.as_ref(), space, self.queue)?;
-                let (settings, bytes) = (state.kind.queue().cloned(), state.bytes);
-                Ok(queue.map(|state| QueueSnapshot { settings, state, bytes }))
-            }
-            Some(_) => Err(queue_deleted()),
-            None => {
-                let known = |catalog: &kontiki_state::catalog::Catalog| {
-                    catalog.partition(self.queue).is_some()
-                };
-                if !self.queues.node.catalog.read(known) {
-                    return Err(queue_deleted());
-                }
-                if self.opened.elapsed() < CREATION_TIMEOUT {
-                    return Ok(None);
-                }
-                let detail = "queue is being created: retry";
-                let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
-                Err(Error { retry_after_ms: 200, ..error })
-            }
+    fn unregister(&self, params: &ReceiveParams, grants: &[Grant]) {
+        if params.is_registered {
+            let mut registry = self.consumers.lock_term(self.term);
+            registry.complete_receive(Instant::now(), &params.consumer, grants);
         }
     }
 }
 
-fn queue_deleted() -> Error {
-    let detail = "queue was deleted: check the name, or stop receiving from it";
-    Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail)
+fn decode(applied: &Applied) -> Result<Vec<Vec<Grant>>, Error> {
+    let reply = decode_outcome(&applied.reply)??;
+    let shard::Reply::Queue(Reply::Acquired(granted)) = reply else {
+        return Err(Error::internal(format!("unexpected reply to Acquire: {reply:?}")));
+    };
+    Ok(granted)
+}
+
+impl Queues {
+    /// Adds a receive to a queue that this node leads. It times out at `until`.
+    pub(crate) fn admit_receive(
+        self: &Arc<Self>,
+        replica: &Shard,
+        queue: PartitionId,
+        params: ReceiveParams,
+        is_exclusive: bool,
+        until: Instant,
+    ) -> Result<PendingReceive, Error> {
+        loop {
+            let dispatcher = self.dispatcher(replica, queue)?;
+            dispatcher.register(&params, is_exclusive)?;
+            // The task ends under this lock, so that it leaves no receive behind.
+            let all = self.dispatchers.lock();
+            let is_running = all.get(&queue).is_some_and(|it| Arc::ptr_eq(it, &dispatcher));
+            let mut state = dispatcher.lock();
+            drop(all);
+            let is_full = state.scheduler.len() >= RECEIVES_MAX;
+            if is_running && !is_full {
+                if params.identity.key != 0 && params.identity.revision != state.checked_revision {
+                    state.checked_revision = None;
+                }
+                let id = state.scheduler.admit(params.clone(), Instant::now());
+                drop(state);
+                dispatcher.wake.notify_one();
+                let (node, until) =
+                    (Arc::clone(&self.node), (!params.wanted.polls).then_some(until));
+                let (refills, taken) = (0, Vec::new());
+                return Ok(PendingReceive { node, dispatcher, id, params, until, refills, taken });
+            }
+            drop(state);
+            dispatcher.unregister(&params, &[]);
+            if is_running {
+                let retry_ms = self.node.options.fetch.retry_after_ms;
+                return Err(Error::throttled("pending receives per queue", RECEIVES_MAX, retry_ms));
+            }
+        }
+    }
+
+    fn dispatcher(
+        self: &Arc<Self>,
+        replica: &Shard,
+        queue: PartitionId,
+    ) -> Result<Arc<Dispatcher>, Error> {
+        let is_here = |it: &Arc<Dispatcher>| it.replica.id() == replica.id();
+        if let Some(known) = self.dispatchers.get(queue).filter(is_here) {
+            return Ok(known);
+        }
+        // This node may lead both shards of a move. The task of the other one then ends.
+        let (view, space) = replica.view();
+        if partitions::partition(view.as_ref(), space, queue)?.is_some_and(|it| it.is_moving()) {
+            return Err(Error::moved());
+        }
+        let term = replica.role().term;
+        let consumers = self.consumers.get_or_create(queue, replica.id(), term);
+        let mut all = self.dispatchers.lock();
+        if let Some(known) = all.get(&queue).filter(|it| is_here(it)) {
+            return Ok(Arc::clone(known));
+        }
+        let (replica, state, wake) = (replica.clone(), Mutex::default(), Notify::new());
+        let dispatcher = Arc::new(Dispatcher { replica, queue, term, consumers, state, wake });
+        all.insert(queue, Arc::clone(&dispatcher));
+        drop(all);
+        self.node.spawn("queue dispatcher", task::run(Arc::clone(self), Arc::clone(&dispatcher)));
+        Ok(dispatcher)
+    }
+}
+
+/// A receive on its queue's leader. Dropping it releases the leases that were not taken.
+pub(crate) struct PendingReceive {
+    node: Arc<Node>,
+    dispatcher: Arc<Dispatcher>,
+    id: u64,
+    params: ReceiveParams,
+    /// `None` once it has timed out.
+    until: Option<Instant>,
+    refills: u64,
+    /// The leases that were taken, if the registry needs them.
+    taken: Vec<Grant>,
+}
+
+impl PendingReceive {
+    /// Waits for the next leases. `None`: the receive has ended. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Result<Option<LeaseGuard>, Error> {
+        let (dispatcher, id) = (&self.dispatcher, self.id);
+        let mut leases = poll_fn(|it| dispatcher.lock().scheduler.poll_leases(id, it.waker()));
+        let early = match self.until {
+            Some(until) if Instant::now() < until => timeout_at(until, &mut leases).await.ok(),
+            Some(_) | None => None,
+        };
+        if early.is_none() && self.until.take().is_some() {
+            dispatcher.lock().scheduler.expire(id);
+            dispatcher.wake.notify_one();
+        }
+        let grants = match early {
+            Some(result) => result?,
+            None => leases.await?,
+        };
+        if self.params.identity.revision.is_none() {
+            self.taken = grants.clone().unwrap_or_default();
+        }
+        Ok(grants.map(|grants| self.guard(grants)))
+    }
+
+    /// Passes on the credit of a standing receive, of whose leases `sent` have left this node.
+    pub(crate) fn grant(&mut self, credit: Credit, sent: u64) {
+        let scheduler = &mut self.dispatcher.lock().scheduler;
+        scheduler.grant(self.id, credit.limit, sent, credit.read_ahead);
+        if std::mem::replace(&mut self.refills, credit.refills) != credit.refills {
+            scheduler.refill(self.id);
+        }
+        if scheduler.has_work() {
+            self.dispatcher.wake.notify_one();
+        }
+    }
+
+    /// Whether it has leases that were not taken, or may still get some.
+    pub(crate) fn has_outstanding(&self) -> bool {
+        self.dispatcher.lock().scheduler.has_outstanding(self.id)
+    }
+
+    pub(crate) fn guard(&self, grants: Vec<Grant>) -> LeaseGuard {
+        LeaseGuard::new(&self.node, self.dispatcher.replica.id(), self.dispatcher.queue, grants)
+    }
+}
+
+impl Drop for PendingReceive {
+    fn drop(&mut self) {
+        self.dispatcher.unregister(&self.params, &self.taken);
+        let grants = self.dispatcher.lock().scheduler.remove(self.id, Instant::now());
+        self.dispatcher.wake.notify_one();
+        drop(self.guard(grants));
+    }
 }

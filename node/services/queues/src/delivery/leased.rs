@@ -5,19 +5,25 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Error, Node};
 use kontiki_state::queue::{Action, Command, Grant, Settlement};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+/// The response to a receive. Dropping it releases its messages.
+pub(crate) struct Leased {
+    pub(crate) delivered: Vec<DeliveredMessage>,
+    pub(crate) records: Vec<kontiki_records::Record>,
+    pub(crate) guard: LeaseGuard,
+}
+
 pub(crate) struct LeaseGuard {
     node: Arc<Node>,
     shard: ShardId,
     queue: PartitionId,
     grants: Vec<Grant>,
-    /// Whether later messages may be leased for the consumer's next receive.
-    pub(crate) has_more: bool,
 }
 
 impl LeaseGuard {
@@ -27,7 +33,7 @@ impl LeaseGuard {
         queue: PartitionId,
         grants: Vec<Grant>,
     ) -> Self {
-        Self { node: Arc::clone(node), shard, queue, grants, has_more: false }
+        Self { node: Arc::clone(node), shard, queue, grants }
     }
 
     pub(crate) fn grants(&self) -> &[Grant] {
@@ -38,6 +44,11 @@ impl LeaseGuard {
     /// available again.
     pub(crate) fn hand_over(mut self, is_delivered: impl Fn(&Grant) -> bool) {
         self.grants.retain(|grant| !is_delivered(grant));
+    }
+
+    /// Leaves the first `count` messages leased.
+    pub(crate) fn hand_over_first(&mut self, count: usize) {
+        self.grants.drain(..count);
     }
 
     /// Schedules the messages at `offsets` for later, and makes the others available.

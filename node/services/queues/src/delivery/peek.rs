@@ -6,9 +6,10 @@ use kontiki_shards::wire::{self, call};
 use kontiki_shards::{Error, boxed};
 use kontiki_storage::id::{PartitionId, ShardId};
 
-use crate::delivery::receive::{Message, message, records_of};
+use crate::delivery::receive::{Message, message};
 use crate::limits::MESSAGES_MAX;
 use crate::lookup::queue_error;
+use crate::messages::records::records_of;
 use crate::state::Queues;
 
 /// The delivery state of a message.

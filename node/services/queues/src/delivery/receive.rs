@@ -1,5 +1,6 @@
 //! Receives messages: leases them, and reads their records.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,21 +11,27 @@ use kontiki_shards::wire::PeerRequest as _;
 use kontiki_shards::wire::{self, DeliveredMessage, call};
 use kontiki_shards::{Error, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::Grant;
+use kontiki_state::queue::{Grant, QueueSettings};
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 
 use crate::consumers::attachment::Attachment;
+use crate::consumers::credit::Messages;
 use crate::consumers::gateway::check_id;
-use crate::delivery::leased::LeaseGuard;
+use crate::delivery::leased::{LeaseGuard, Leased};
 use crate::delivery::recipient::Recipient;
 use crate::limits::{ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
 use crate::lookup::queue_error;
 use crate::messages::keys::BCC;
 use crate::messages::message::{GROUP, PRIORITY, SENT_AT, group_hash};
 use crate::messages::receipt::Ids;
+use crate::messages::records::records_of;
 use crate::messages::webhook::{self, QUALIFIED};
 use crate::state::Queues;
+
+/// The shortest lease that may run while its message waits on the consumer's node, unless the
+/// gateway renews it. Its expiry would use up an attempt.
+const STANDING_LEASE_MS_MIN: i64 = 5_000;
 
 /// A request for messages.
 #[derive(Debug, Clone, Default)]
@@ -62,9 +69,10 @@ pub struct Receive {
     ///
     /// [`QueueSettings::allows_read_ahead`]: crate::QueueSettings::allows_read_ahead
     pub read_ahead: u32,
-    /// Whether the connected consumer receives again at once if it gets fewer than `max` messages.
-    /// The leader can then lease the rest before that receive arrives.
-    pub is_pipelined: bool,
+    /// Whether the connected consumer's `credit` stands after the response, so that the leader can
+    /// deliver before the next receive. The response may then have up to `credit` messages, and
+    /// [`Attachment::set_credit`] changes the credit while the receive is pending.
+    pub is_standing: bool,
     /// Whether to return an error, instead of no messages, when the queue has reached its limit of
     /// leased messages (`in_flight_max`).
     pub fail_at_limit: bool,
@@ -83,6 +91,12 @@ pub struct Receive {
 }
 
 impl Receive {
+    fn may_stand(&self, settings: &QueueSettings) -> bool {
+        let lease_ms = self.lease_ms.unwrap_or(settings.lease_ms);
+        let is_safe = settings.has_spare_attempts() && lease_ms >= STANDING_LEASE_MS_MIN;
+        self.is_standing && (self.is_renewed || is_safe)
+    }
+
     fn check(&self) -> Result<(), Error> {
         let Self { max, lease_ms, wait_ms, read_ahead, .. } = *self;
         if max == 0 && read_ahead == 0 || max as usize > MESSAGES_MAX {
@@ -128,13 +142,6 @@ pub struct Message {
     pub priority: u8,
 }
 
-/// The response to a receive. Dropping it releases its messages.
-struct Leased {
-    delivered: Vec<DeliveredMessage>,
-    records: Vec<kontiki_records::Record>,
-    guard: LeaseGuard,
-}
-
 impl Queues {
     /// Receives messages as soon as one is available, or returns none after `wait_ms`. The size of
     /// the response is limited by `broker.queues.receive_bytes_max`.
@@ -146,16 +153,14 @@ impl Queues {
     /// when their leases expire, or by a connected consumer's next receive.
     pub async fn receive(self: &Arc<Self>, receive: Receive) -> Result<Vec<Message>, Error> {
         receive.check()?;
+        let (location, settings) = self.queue(&receive.queue)?;
+        check_id(&receive.consumer, &settings)?;
+        let may_stand =
+            receive.may_stand(&settings) && self.node.supports(FeatureLevel::STANDING_CREDIT);
         let Receive { queue, max, lease_ms, wait_ms, consumer, priority, .. } = receive;
-        let (location, settings) = self.queue(&queue)?;
-        check_id(&consumer, &settings)?;
-        let may_pipeline = self.node.supports(FeatureLevel::PIPELINED_LEASES);
-        if max == 0 && !may_pipeline {
+        if max == 0 && !self.node.supports(FeatureLevel::PIPELINED_LEASES) {
             return Ok(Vec::new());
         }
-        let is_pipelined = receive.is_pipelined && may_pipeline && settings.has_spare_attempts();
-        let margin = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
-        let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + margin;
         let recipient = (settings.track_ms > 0).then(|| receive.recipient.describe(&consumer));
         let is_sqs = receive.is_sqs && self.node.supports(FeatureLevel::SQS_RECEIVES);
         let origin_id = webhook::is_link(&consumer).then(|| self.origin_id()).transpose()?;
@@ -178,23 +183,21 @@ impl Queues {
             read_ahead: (receive.read_ahead > 0).then_some(receive.read_ahead),
             is_sqs: is_sqs.then_some(true),
             is_renewed: receive.is_renewed.then_some(true),
+            deliveries: None,
             polling_node: (wait_ms > 0 && receive.attachment.is_none()).then_some(self.node.id.0),
         };
         // Look up what is needed to build message ids now: the queue may be deleted while the
         // receive waits.
         let ids = self.ids(location.partition);
         let received = match &receive.attachment {
-            None => self.lease(location, request, deadline).await.map(|(leased, _)| Some(leased)),
+            None => self.lease(location, request).await.map(Some),
+            Some(consumer) if receive.is_standing => {
+                self.receive_standing(consumer, location, request, may_stand).await
+            }
             Some(consumer) => {
-                let lease = |identity, continues: Option<bool>| {
-                    let continues = continues.filter(|has_more| *has_more || is_pipelined);
-                    let attachment = Some(identity);
-                    self.lease(
-                        location,
-                        wire::Receive { attachment, continues, ..request },
-                        deadline,
-                    )
-                };
+                consumer.discard_unseen();
+                let lease =
+                    |attachment, _| self.lease(location, wire::Receive { attachment, ..request });
                 self.receive_as(consumer, location, lease).await
             }
         };
@@ -208,21 +211,56 @@ impl Queues {
         Ok(all.map(|(it, record)| received_message(&ids, it, record, suffix.as_deref())).collect())
     }
 
-    /// Sends a receive to the queue's leader. Also returns the message that was leased last.
+    /// Receives for a consumer with standing credit. It polls unless the credit `may_stand`.
+    async fn receive_standing(
+        &self,
+        consumer: &Arc<Attachment>,
+        location: PartitionLocation,
+        request: wire::Receive,
+        may_stand: bool,
+    ) -> Result<Option<Leased>, Error> {
+        let (max, read_ahead) = (request.max, request.read_ahead.unwrap_or(0));
+        let is_tracked = request.recipient.is_some();
+        if !consumer.credit().is_compatible(may_stand.then_some(is_tracked)) {
+            consumer.discard_unseen();
+        }
+        consumer.set_credit(request.credit.unwrap_or(max));
+        let lease = |attachment, is_stored: bool| async move {
+            let request = wire::Receive { attachment, ..request };
+            // Only a stored consumer can have the leases returned that it has not seen.
+            if !may_stand || !is_stored {
+                let wait_ms = consumer.credit().poll_wait_ms(max, request.wait_ms);
+                let leased = self.lease(location, wire::Receive { wait_ms, ..request }).await?;
+                consumer.credit().record_poll(leased.delivered.is_empty());
+                return Ok(leased);
+            }
+            let deadline = deadline_of(&request);
+            let open = || self.node.open_receive(location, request, deadline);
+            consumer.credit().request(is_tracked, read_ahead, max == 0, open);
+            let messages =
+                poll_fn(|it| consumer.credit().poll_messages(max, read_ahead, it)).await?;
+            Ok(self.guarded(location, messages))
+        };
+        self.receive_as(consumer, location, lease).await
+    }
+
+    /// Sends a poll to the queue's leader.
     async fn lease(
         &self,
         location: PartitionLocation,
         request: wire::Receive,
-        deadline: Instant,
-    ) -> Result<(Leased, Option<DeliveredMessage>), Error> {
-        let request = call::Receive(request).into_message();
+    ) -> Result<Leased, Error> {
+        let (deadline, request) = (deadline_of(&request), call::Receive(request).into_message());
         let (response, payloads) = self.node.read_following(location, request, deadline).await?;
-        let delivered = call::Receive::parse(response)?;
+        let mut leased = self.guarded(location, (call::Receive::parse(response)?, Vec::new()));
+        leased.records = records_of(&leased.delivered, &payloads?)?;
+        Ok(leased)
+    }
+
+    fn guarded(&self, location: PartitionLocation, (delivered, records): Messages) -> Leased {
         let grants = delivered.iter().map(grant).collect();
         let guard = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
-        let records = records_of(&delivered, &payloads?)?;
-        let last = delivered.iter().max_by_key(|message| message.lease).copied();
-        Ok((Leased { delivered, records, guard }, last))
+        Leased { delivered, records, guard }
     }
 
     /// Validates and hashes the id that a client sends to make a receive retryable, like SQS's
@@ -244,6 +282,11 @@ impl Queues {
     }
 }
 
+fn deadline_of(request: &wire::Receive) -> Instant {
+    let time_ms = u64::from(request.wait_ms) + u64::from(bounds::TIMEOUT_MS_DEFAULT);
+    Instant::now() + Duration::from_millis(time_ms)
+}
+
 /// Returns the size of a record's key and body.
 fn bytes_of(record: &kontiki_records::Record) -> usize {
     [&record.key, &record.value].into_iter().flatten().map(Bytes::len).sum()
@@ -258,31 +301,6 @@ fn grant(delivered: &DeliveredMessage) -> Grant {
         failed: delivered.failed,
         first_ms: delivered.first_ms,
     }
-}
-
-/// Extracts the record of each delivered message from its batch, decoding each batch once.
-pub(crate) fn records_of(
-    delivered: &[DeliveredMessage],
-    payloads: &[Bytes],
-) -> Result<Vec<kontiki_records::Record>, Error> {
-    let mut decoded: Vec<Vec<kontiki_records::Record>> = Vec::with_capacity(payloads.len());
-    let corrupt = |error: kontiki_records::Error| {
-        Error::internal(format!("failed to decode message: {error}"))
-    };
-    for payload in payloads {
-        let limits = &kontiki_shards::batch::STORED_LIMITS;
-        let batch = kontiki_records::Batch::parse(payload.clone(), limits).map_err(corrupt)?;
-        let records = batch.records(limits).map_err(corrupt)?;
-        decoded.push(records.collect::<Result<_, _>>().map_err(corrupt)?);
-    }
-    let missing = || Error::internal("response is missing the record of a message");
-    delivered
-        .iter()
-        .map(|message| {
-            let batch = decoded.get(message.payload as usize).ok_or_else(missing)?;
-            batch.get(message.number as usize).cloned().ok_or_else(missing)
-        })
-        .collect()
 }
 
 /// Like [`message`]. With the `suffix` of a push link, adds the header with its qualified id.

@@ -45,7 +45,7 @@ pub(crate) async fn run(queues: &Arc<Queues>) {
         let ticks = stream::iter(due).map(|(shard, queue)| async move {
             let (before, offered_to) = read_state(&shard, queue);
             // Checked after the read, so that a later receive cannot lose a later message.
-            let unattended_to = offered_to.filter(|_| !queues.has_dispatcher(queue));
+            let unattended_to = offered_to.filter(|_| !queues.is_attended(queue));
             let command = Command::Tick { queue, limit: TICK_MAX, unattended_to };
             let deadline = Instant::now() + STEP_TIMEOUT;
             let done = queues.node.call_queue(shard.id(), command, Vec::new(), deadline).await;

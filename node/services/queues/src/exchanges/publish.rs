@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_shards::batching::batched;
 use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::Validation;
@@ -179,7 +180,7 @@ impl Queues {
         });
         let mut sent = stream::iter(started).buffer_unordered(at_once);
         let mut retries: BTreeMap<usize, (Vec<TopicId>, Error)> = BTreeMap::new();
-        while let Some((queue, sent)) = sent.next().await {
+        while let Some((queue, sent)) = batched(sent.next()).await {
             for (at, outcome) in sent {
                 match (outcome, &mut results[at]) {
                     (Ok(sent), Ok(published)) => published.copies.push(sent),

@@ -5,10 +5,9 @@
 //! earlier one to be stored, so a stalled queue delays only its own messages.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use kontiki_shards::{Error, Router, Share};
+use kontiki_shards::{Error, Share};
 use kontiki_state::catalog::FeatureLevel;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{Instant, timeout_at};
@@ -16,10 +15,6 @@ use tokio::time::{Instant, timeout_at};
 use crate::exchanges::publish::{Outcome, Publication, Publish};
 use crate::state::Queues;
 use crate::writing::attempt::PublishAttempt;
-
-/// This many of a gateway's batches are not spaced, because the queues space their commands too,
-/// and the two delays would add up.
-const IMMEDIATE_BATCHES: usize = 16;
 
 /// A publisher whose messages reach each queue in the order of its calls, even through different
 /// exchanges. If a message fails, later ones are still stored.
@@ -49,17 +44,15 @@ impl Publisher {
         Self { attempt: Some(attempt), ..self }
     }
 
-    /// Returns how long after its last batch a gateway may add another to the `in_flight` ones, or
-    /// `None` if one must complete first. Half of the node's limits is left to other publishers.
+    /// Whether a gateway may add a call to those in flight. Half of the node's limits is left to
+    /// other publishers.
     #[must_use]
-    pub fn batch_interval(&self, in_flight: usize) -> Option<Duration> {
+    pub fn has_room(&self) -> bool {
         let node = &self.queues.node;
-        let has_room = node.supports(FeatureLevel::CHECKED_ORDER)
+        node.supports(FeatureLevel::CHECKED_ORDER)
             && node.has_spare_write_budget()
             && !self.attempt.as_ref().is_some_and(|attempt| attempt.has_failures())
-            && self.queues.sends.lock().messages() <= node.options.queues.waiting_max / 2;
-        let spaced = in_flight.checked_sub(IMMEDIATE_BATCHES);
-        has_room.then(|| spaced.map_or(Duration::ZERO, Router::command_interval))
+            && self.queues.sends.lock().messages() <= node.options.queues.waiting_max / 2
     }
 
     /// Records that a call was refused before it got its place in the order.

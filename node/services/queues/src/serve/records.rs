@@ -12,9 +12,10 @@ use kontiki_shards::leader_read::{
     OpenBatch, ReadAhead, ReadContext, StorageResult, deleted_error,
 };
 use kontiki_shards::wire::DeliveredMessage;
-use kontiki_shards::{Error, Node};
+use kontiki_shards::{Code, Error, Node};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::read::Batch;
-use kontiki_state::queue::read as rows;
+use kontiki_state::queue::{Grant, read as rows};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
@@ -24,6 +25,47 @@ use crate::lookup::settings_of;
 
 /// Estimated response bytes per message, excluding its record.
 const MESSAGE_BYTES: u64 = 128;
+/// The time for which the messages of a lost batch are set aside, in milliseconds.
+const LOST_DELAY_MS: i64 = 60_000;
+/// The same for a batch whose repair waits for an unreachable replica.
+const UNREPAIRED_DELAY_MS: i64 = 5_000;
+
+pub(super) fn to_delivered(grant: &Grant) -> DeliveredMessage {
+    DeliveredMessage {
+        offset: grant.offset.0,
+        lease: grant.lease,
+        until_ms: grant.until_ms,
+        acquired: grant.acquired,
+        failed: grant.failed,
+        first_ms: grant.first_ms,
+        has_more: None,
+        is_qualified: None,
+        append_time_ms: 0,
+        state: 0,
+        payload: 0,
+        number: 0,
+    }
+}
+
+/// Returns how long to set aside the messages of a batch that failed with `error`. They keep their
+/// place until a repair has failed, so that a slow repair does not change the order.
+pub(super) fn postponement_ms(
+    reading: &ReadContext<'_>,
+    queue: PartitionId,
+    base_offset: u64,
+    error: &Error,
+) -> Option<i64> {
+    if !reading.node.supports(FeatureLevel::LOST_BATCHES) {
+        return None;
+    }
+    if error.code == Code::BATCH_LOST {
+        return Some(LOST_DELAY_MS);
+    }
+    let damaged = reading.node.raft.damaged_batches();
+    let has_failed =
+        damaged.iter().any(|it| (it.partition, it.base_offset) == (queue, base_offset));
+    has_failed.then_some(UNREPAIRED_DELAY_MS)
+}
 
 /// Reads the records of messages from a local replica of their queue, up to the first one that is
 /// missing or damaged.

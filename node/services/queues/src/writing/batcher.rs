@@ -1,9 +1,13 @@
-//! A task per queue that merges concurrent client calls into shared Raft commands.
+//! Merges the sends or settlements that wait for a queue into one Raft command.
+//!
+//! The caller proposes a queue's first command itself, so that its commands for many queues share
+//! a [batch](kontiki_raft::batching). A task then handles the replies and the later calls.
 
 use std::future::{pending, poll_fn};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use kontiki_shards::{Error, PartitionLocation};
 use tokio::time::{Instant, timeout_at};
@@ -36,7 +40,10 @@ impl Queues {
                 let (queues, taken_at) = (Arc::clone(self), Instant::now());
                 let task =
                     BatchTask { queues, location, taken_at, ended: false, kind: PhantomData };
-                self.node.spawn("queue batcher", T::serve(task, request));
+                let mut serving = T::serve(task, request);
+                if (&mut serving).now_or_never().is_none() {
+                    self.node.spawn("queue batcher", serving);
+                }
                 Ok(())
             }
             Admission::Buffered => Ok(()),
@@ -64,7 +71,7 @@ pub(crate) struct BatchTask<T: BatchedCall> {
 impl<T: BatchedCall> BatchTask<T> {
     /// Waits until a further command should join those in flight. [`Self::next`] then returns
     /// at least one call. Call it again whenever a command completes.
-    pub(crate) async fn next_is_due(&self) {
+    pub(crate) async fn next_is_due(&self, is_spaced: bool) {
         let (node, location) = (&self.queues.node, self.location);
         let buffered = |size| {
             poll_fn(move |it| {
@@ -72,7 +79,7 @@ impl<T: BatchedCall> BatchTask<T> {
             })
         };
         buffered(Size::default()).await;
-        let due = node.router.next_command_at(location.shard, self.taken_at, false);
+        let due = node.router.next_command_at(location.shard, self.taken_at, !is_spaced);
         match due.filter(|_| node.router.checks_order(location.shard)) {
             None => pending().await,
             Some(due) if due <= Instant::now() => {}

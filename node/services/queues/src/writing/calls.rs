@@ -62,6 +62,8 @@ impl BatchItem for SendCall {
 pub(crate) struct SettleCall {
     pub(crate) settlements: Vec<Settlement>,
     pub(crate) reasons: Vec<FailureReport>,
+    /// If set, the leader may keep the command until then for its next entry.
+    pub(crate) deferred_until: Option<Instant>,
     pub(crate) deadline: Instant,
     pub(crate) responder: oneshot::Sender<Result<Vec<queue::SettleOutcome>, Error>>,
 }

@@ -157,11 +157,6 @@ impl<T: BatchItem> CallBuffer<T> {
         self.messages
     }
 
-    /// Whether a buffered request to a queue matches `condition`.
-    pub(crate) fn any(&self, queue: PartitionId, condition: impl Fn(&T) -> bool) -> bool {
-        self.queues.get(&queue).is_some_and(|waiting| waiting.calls.iter().any(condition))
-    }
-
     pub(crate) fn drop_queue(&mut self, queue: PartitionId) {
         self.messages -= self.queues.remove(&queue).map_or(0, |dropped| dropped.size.messages);
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, ProposeOptions};
 use kontiki_state::catalog::{Catalog, FeatureLevel};
 use kontiki_state::queue::{
     self, CLASS_BYTES_MAX, Command, ERROR_BYTES_MAX, FailureReport, Reply, Settlement, is_class,
@@ -16,6 +16,7 @@ use kontiki_state::rejection::{Rejection, TransactionRejection};
 use kontiki_state::era::Era;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::limits::check_count;
 use crate::lookup::{queue_error, unexpected_reply};
@@ -92,11 +93,14 @@ pub struct SettlementResult {
     pub lease_until_ms: Option<i64>,
 }
 
+/// With this many of a queue's commands in flight, even those behind a deferred one are spaced.
+const UNSPACED_COMMANDS_MAX: usize = 8;
 /// Maximum lease duration and redelivery delay: 7 days.
 const SPAN_MS_MAX: i64 = 604_800_000;
 
 impl Queues {
-    /// Settles messages of a queue. Returns one result per message, in order.
+    /// Settles messages of a queue. Returns one result per message, in order. With
+    /// `deferred_until`, the leader may keep them until then for its next log entry.
     ///
     /// # Errors
     /// Unknown queue, too many receipts, or no leader in time (the outcome is then unknown). Per
@@ -105,6 +109,7 @@ impl Queues {
         self: &Arc<Self>,
         name: &str,
         settlements: Vec<Settle>,
+        deferred_until: Option<Instant>,
     ) -> Result<Vec<Result<SettlementResult, Error>>, Error> {
         check_count("receipts", settlements.len())?;
         let (location, _) = self.queue(name)?;
@@ -133,7 +138,8 @@ impl Queues {
             }));
         }
         if !valid.is_empty() {
-            let settled = self.submit_settlements(location, valid, reasons.all).await;
+            let settled =
+                self.submit_settlements(location, valid, reasons.all, deferred_until).await;
             let mut settled = settled.map_err(|error| queue_error(name, error))?.into_iter();
             for (result, settle) in results.iter_mut().zip(&settlements) {
                 if result.is_ok() && !matches!(settle.action, Action::Postpone { .. }) {
@@ -152,15 +158,28 @@ impl Queues {
         Ok(results)
     }
 
+    /// Makes the leader commit the deferred settlements of a queue now.
+    pub fn flush_settlements(self: &Arc<Self>, name: &str) {
+        if let Ok((location, _)) = self.queue(name) {
+            // The first poll submits an empty command, which the others do not wait for.
+            drop(self.submit_settlements(location, Vec::new(), Vec::new(), None).now_or_never());
+        }
+    }
+
     async fn submit_settlements(
         self: &Arc<Self>,
         location: PartitionLocation,
         settlements: Vec<Settlement>,
         reasons: Vec<FailureReport>,
+        deferred_until: Option<Instant>,
     ) -> Result<Vec<queue::SettleOutcome>, Error> {
         let deadline = self.node.default_deadline();
         let (responder, response) = oneshot::channel();
-        self.submit_call(location, SettleCall { settlements, reasons, deadline, responder })?;
+        // Without that check, later settlements would wait for the deferred ones.
+        let deferred_until =
+            deferred_until.filter(|_| self.node.router.checks_order(location.shard));
+        let call = SettleCall { settlements, reasons, deferred_until, deadline, responder };
+        self.submit_call(location, call)?;
         let unknown = || Error::outcome_unknown(&format!("the leader of shard {}", location.shard));
         match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(settled)) => settled,
@@ -253,18 +272,21 @@ async fn serve_settlements(mut task: BatchTask<SettleCall>, first: SettleCall) {
     let (mut calls, mut in_flight) = (vec![first], VecDeque::new());
     while !calls.is_empty() {
         let (queues, location) = (&task.queues, task.location);
-        let mut settled = Box::pin(settle_all(Arc::clone(queues), location, calls));
+        let deferred_until = calls.iter().map(|call| call.deferred_until).min().flatten();
+        let mut settled = Box::pin(settle_all(Arc::clone(queues), location, calls, deferred_until));
         // The first poll proposes the command. Afterwards only the oldest is polled, so that the
         // commands follow a move one by one.
         if settled.as_mut().now_or_never().is_none() {
             in_flight.push_back(settled);
         }
+        // Waiting behind a deferred command would save no entry.
+        let is_spaced = deferred_until.is_none() || in_flight.len() >= UNSPACED_COMMANDS_MAX;
         let mut is_moving = false;
         while let Some(oldest) = in_flight.front_mut() {
             tokio::select! {
                 biased;
                 () = oldest => drop(in_flight.pop_front()),
-                () = task.next_is_due(), if !is_moving => {
+                () = task.next_is_due(is_spaced), if !is_moving => {
                     is_moving = queues.node.catalog.read(|it| may_be_refused(it, location));
                     if !is_moving {
                         break;
@@ -282,7 +304,12 @@ fn may_be_refused(catalog: &Catalog, location: PartitionLocation) -> bool {
     last.is_some_and(|it| !it.is_finished() || it.host() != location.shard)
 }
 
-async fn settle_all(queues: Arc<Queues>, location: PartitionLocation, mut all: Vec<SettleCall>) {
+async fn settle_all(
+    queues: Arc<Queues>,
+    location: PartitionLocation,
+    mut all: Vec<SettleCall>,
+    deferred_until: Option<Instant>,
+) {
     let deadline = all.iter().map(|requests| requests.deadline).max();
     let deadline = deadline.unwrap_or_else(|| queues.node.default_deadline());
     let counts: Vec<usize> = all.iter().map(|requests| requests.settlements.len()).collect();
@@ -296,8 +323,9 @@ async fn settle_all(queues: Arc<Queues>, location: PartitionLocation, mut all: V
     }
     let actions: Vec<queue::Action> = settlements.iter().map(|one| one.action).collect();
     let command = Command::Settle { queue: location.partition, settlements, reasons };
-    let settled = match queues.node.call_queue(location.shard, command, Vec::new(), deadline).await
-    {
+    let options = ProposeOptions { deferred_until, ..ProposeOptions::applied_by(deadline) };
+    let settled = queues.node.call_queue_with(location.shard, command, Vec::new(), options);
+    let settled = match settled.await {
         Ok(Reply::Settled(settled)) if settled.len() == actions.len() => Ok(settled),
         Ok(reply) => Err(unexpected_reply(&reply)),
         Err(error) => Err(error),

@@ -18,9 +18,6 @@ use crate::channel::unacked::DeliveryOrigin;
 use crate::message::outbound::OutboundMessage;
 
 const DETACH_ATTEMPTS_MAX: usize = 20;
-/// Wait time of the first receive that is made with reduced credit. Doubles while no message
-/// arrives.
-const REFRESH_MS: u32 = 50;
 
 type ReceiveFuture = BoxFuture<'static, Result<Vec<Message>, Error>>;
 
@@ -29,10 +26,6 @@ pub(in crate::channel) struct QueueConsumer {
     pub(in crate::channel) attachment: Arc<Attachment>,
     /// The consumer tag, which the history of a tracked queue shows.
     tag: Arc<str>,
-    /// The size of the largest receive so far.
-    largest_receive: usize,
-    /// Wait time of the next receive, if it is made with reduced credit.
-    refresh_ms: u32,
     /// The pending request for messages from the queue. It may already have leased messages.
     pending_receive: Option<ReceiveFuture>,
     /// Messages that [`Self::report_credit`] received. The AMQP channel must take them at once,
@@ -65,8 +58,6 @@ impl QueueConsumer {
         Ok(Self {
             attachment,
             tag: tag.into(),
-            largest_receive: 0,
-            refresh_ms: REFRESH_MS,
             pending_receive: None,
             initial_messages: Vec::new(),
         })
@@ -83,8 +74,8 @@ impl QueueConsumer {
         lease_ms: u32,
     ) {
         if credit > 0 && session.queue_info(queue).is_ok_and(|it| it.settings.exempts_demand()) {
-            let receive = self.request(queue, credit, lease_ms, 1);
-            self.largest_receive = credit.min(MESSAGES_MAX);
+            let receive =
+                Receive { is_standing: false, ..self.request(queue, credit, lease_ms, 1) };
             // Ignore an error: if it is permanent, the consumer's next receive gets it again and
             // reports it.
             self.initial_messages = session.receive(receive).await.unwrap_or_default();
@@ -115,14 +106,11 @@ impl QueueConsumer {
                 has_demand = true;
             }
             if has_demand {
-                let is_refill = sink.demand.borrow().credit == 0;
-                let pending_receive = self.receive(sink);
-                let received =
-                    sink.unless_stopped(self.pending_receive.insert(pending_receive)).await?;
-                self.pending_receive = None;
-                match received {
+                let demand = *sink.demand.borrow();
+                let is_refill = demand.credit == 0;
+                match self.receive(sink, demand).await? {
                     Ok(messages) if !messages.is_empty() => {
-                        (has_demand, self.refresh_ms) = (false, REFRESH_MS);
+                        has_demand = false;
                         send_messages(sink, messages).await;
                         continue;
                     }
@@ -155,7 +143,7 @@ impl QueueConsumer {
             credit: Some(u32::try_from(credit).unwrap_or(u32::MAX)),
             lease_ms: Some(lease_ms.into()),
             wait_ms,
-            is_pipelined: true,
+            is_standing: true,
             is_renewed: true,
             consumer: self.attachment.id.clone(),
             priority: self.attachment.priority,
@@ -165,35 +153,35 @@ impl QueueConsumer {
         }
     }
 
-    /// Returns the wait time of a receive of `max` messages. The queue's leader divides messages by
-    /// the credit that each receive reports, and later acknowledgements add to that credit. So a
-    /// consumer that has used much of its prefetch limit soon reports again.
-    fn wait_ms(&mut self, max: usize) -> u32 {
-        self.largest_receive = self.largest_receive.max(max);
-        let longest_ms = staggered_wait_ms(&self.attachment.id, WAIT_MS_MAX);
-        if max * 8 > self.largest_receive * 7 {
-            return longest_ms;
+    /// Waits for a batch, and passes on changes of the credit. `None`: the consumer was stopped.
+    async fn receive(
+        &mut self,
+        sink: &mut FeedSink,
+        Demand { credit, read_ahead, .. }: Demand,
+    ) -> Option<Result<Vec<Message>, Error>> {
+        sink.demand.has_changed().ok()?;
+        if credit == 0 && read_ahead == 0 {
+            return Some(Ok(Vec::new()));
         }
-        let wait_ms = self.refresh_ms.min(longest_ms);
-        self.refresh_ms = wait_ms * 2;
-        wait_ms
-    }
-
-    fn receive(&mut self, sink: &FeedSink) -> ReceiveFuture {
-        let (host, demand) = (sink.conn.host(), sink.demand.clone());
-        let Demand { credit, read_ahead } = *demand.borrow();
-        let wait_ms = if credit == 0 { REFRESH_MS } else { self.wait_ms(credit.min(MESSAGES_MAX)) };
+        let (host, wait_ms) =
+            (sink.conn.host(), staggered_wait_ms(&self.attachment.id, WAIT_MS_MAX));
         let receive =
             self.request(&sink.origin.native, credit, sink.conn.options.lease_ms, wait_ms);
-        let receive = Receive { read_ahead, ..receive };
-        async move {
-            // Do not start another receive after the consumer was canceled.
-            match demand.has_changed() {
-                Ok(_) => host.session().receive(receive).await,
-                Err(_) => Ok(Vec::new()),
+        let receive =
+            async move { host.session().receive(Receive { read_ahead, ..receive }).await };
+        let pending = self.pending_receive.insert(receive.boxed());
+        loop {
+            tokio::select! {
+                biased;
+                received = &mut *pending => {
+                    self.pending_receive = None;
+                    return Some(received);
+                }
+                changed = sink.demand.changed() => changed.ok()?,
             }
+            let credit = sink.demand.borrow().credit;
+            self.attachment.set_credit(u32::try_from(credit).unwrap_or(u32::MAX));
         }
-        .boxed()
     }
 
     /// Unregisters the consumer from the queue, and waits for its pending receive request to end.

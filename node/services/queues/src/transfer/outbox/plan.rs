@@ -16,7 +16,6 @@ use kontiki_state::{partition, shard};
 use kontiki_storage::id::{Offset, PartitionId, TopicId};
 use tokio::time::Instant;
 
-use crate::delivery::receive::records_of;
 use crate::exchanges::compiled::Content;
 use crate::exchanges::keys;
 use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
@@ -25,6 +24,7 @@ use crate::lookup::{Destination, destination, unknown_queue};
 use crate::messages::envelope::{bare, envelope, unchanged};
 use crate::messages::keys::{ORIGINAL_CC, ORIGINAL_EXCHANGE, ORIGINAL_ROUTING_KEY};
 use crate::messages::path::Path;
+use crate::messages::records::records_of;
 use crate::state::Queues;
 use crate::transfer::outbox::{
     NO_ROUTE, OutboxMessage, Source, Step, TransferGoal, TransferRoute, rules, transfer,

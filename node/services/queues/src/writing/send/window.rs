@@ -15,7 +15,6 @@ use super::finish_calls;
 use crate::writing::attempt::is_unknown;
 use crate::writing::batcher::BatchTask;
 use crate::writing::calls::SendCall;
-use crate::writing::pacing::SendDelay;
 use crate::writing::writer::{PendingWrite, WriteReply};
 
 /// The router's limits do not count the commands that were refused while the oldest one waits for
@@ -28,33 +27,28 @@ pub(super) struct SendWindow {
     /// The limit on `in_flight`. It restarts at 1 after a failure, so that a full queue is not sent
     /// a whole window for each rejection.
     limit: usize,
-    delay: SendDelay,
 }
 
 impl SendWindow {
     pub(super) fn new(task: BatchTask<SendCall>) -> Self {
-        Self { task, in_flight: VecDeque::new(), limit: COMMANDS_MAX, delay: SendDelay::default() }
+        Self { task, in_flight: VecDeque::new(), limit: COMMANDS_MAX }
     }
 
     /// Stores the partition's sends until none is left.
     pub(super) async fn run(mut self, first: SendCall) {
         self.propose(vec![first]).await;
-        let (queues, queue) = (Arc::clone(&self.task.queues), self.task.location.partition);
         loop {
-            let has_room = self.in_flight.len() < self.limit && !self.delay.holds_sends();
+            let has_room = self.in_flight.len() < self.limit;
             if let Some((oldest, _)) = self.in_flight.front_mut() {
                 let has_room = has_room && oldest.sequence().is_some();
                 tokio::select! {
                     biased;
-                    () = self.delay.end(&queues, queue), if self.delay.is_pending() => continue,
                     reply = &mut oldest.reply => {
                         self.finish_oldest(reply).await;
                         continue;
                     }
-                    () = self.task.next_is_due(), if has_room => {}
+                    () = self.task.next_is_due(true), if has_room => {}
                 }
-            } else {
-                self.delay.end(&queues, queue).await;
             }
             let calls = self.task.next();
             if calls.is_empty() {
@@ -77,7 +71,6 @@ impl SendWindow {
         match queues.batch_write(location, &calls) {
             Ok(write) => {
                 let write = queues.start_write(location, vec![write], &calls, self.predecessor());
-                self.delay.charge(queues, location, &calls, self.in_flight.len() + 1);
                 self.in_flight.push_back((write, calls));
             }
             Err(error) if self.in_flight.is_empty() => {
@@ -99,7 +92,6 @@ impl SendWindow {
     async fn finish_oldest(&mut self, reply: WriteReply) {
         let (write, calls) = self.in_flight.pop_front().expect("the reply belongs to a command");
         let (queues, location) = (Arc::clone(&self.task.queues), self.task.location);
-        self.delay.command_finished();
         // The command may succeed on its own, and then also follows a move.
         if write.has_predecessor() && reply.as_ref().is_err_and(|error| !is_unknown(error)) {
             self.withdraw_in_flight();
@@ -119,7 +111,6 @@ impl SendWindow {
     fn withdraw_in_flight(&mut self) {
         self.limit = 1;
         while let Some((_, calls)) = self.in_flight.pop_back() {
-            self.delay.command_finished();
             self.put_back(calls);
         }
     }

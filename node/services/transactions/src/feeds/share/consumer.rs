@@ -485,7 +485,7 @@ impl Consumer {
                 cause: None,
             };
             attempts += 1;
-            match self.feeds.queues.settle(queue, some.iter().map(settle).collect()).await {
+            match self.feeds.queues.settle(queue, some.iter().map(settle).collect(), None).await {
                 Err(error) if is_transient(&error) && attempts < SETTLE_ATTEMPTS => {
                     unknown = unknown.or((error.kind == Kind::Unknown).then_some(error));
                     sleep(SETTLE_INTERVAL).await;

@@ -1,0 +1,145 @@
+//! Serves a [standing receive](kontiki_shards::standing) on its queue's leader.
+
+use std::time::Duration;
+
+use kontiki_shards::leader_read::{ReadContext, ReadOutput};
+use kontiki_shards::standing::{Credit, DeliverySender};
+use kontiki_shards::wire::Response;
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_storage::id::PartitionId;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use super::records::{MessageRecords, load, postponement_ms, to_delivered};
+use crate::consumers::change::detached_error;
+use crate::delivery::dispatcher::PendingReceive;
+use crate::delivery::leased::LeaseGuard;
+
+struct StandingReceive<'a> {
+    reading: &'a ReadContext<'a>,
+    queue: PartitionId,
+    deliveries: DeliverySender,
+    /// Leases that are not sent yet, in their order.
+    unsent: LeaseGuard,
+    receive: PendingReceive,
+    sent: u64,
+    /// Leases whose messages were deleted before they were read. They use no credit.
+    skipped: u64,
+    has_delivered: bool,
+}
+
+/// Delivers messages until the receive ends.
+pub(super) async fn serve(
+    reading: &ReadContext<'_>,
+    queue: PartitionId,
+    receive: PendingReceive,
+    deliveries: DeliverySender,
+    until: Instant,
+) -> Result<ReadOutput, Error> {
+    let (unsent, sent, skipped, has_delivered) = (receive.guard(Vec::new()), 0, 0, false);
+    let mut standing = StandingReceive {
+        reading,
+        queue,
+        deliveries,
+        unsent,
+        receive,
+        sent,
+        skipped,
+        has_delivered,
+    };
+    let served = timeout_at(reading.deadline, standing.run(until)).await;
+    let has_leases = !standing.unsent.grants().is_empty() || standing.receive.has_outstanding();
+    let has_delivered = standing.has_delivered;
+    drop(standing);
+    let result = match served.unwrap_or_else(|_| Err(detached_error())) {
+        Ok(()) => super::empty_response(reading, until).await,
+        Err(error) => Err(error),
+    };
+    let Err(error) = &result else { return result };
+    // The router repeats a receive after such an error, but credit counts from its first delivery.
+    // The error of a missing quorum comes only when no time to wait is left.
+    let is_repeated = error.is_moved() || error.is_failover() && error.code != Code::NO_QUORUM;
+    if has_leases && (is_repeated || error.kind == Kind::Throttled) {
+        // Later leases must not overtake these, so make the consumer's node return them all.
+        sleep(Duration::from_millis(error.retry_after_ms.into())).await;
+        return Err(detached_error());
+    }
+    if is_repeated && has_delivered { Ok(Response::Received(Vec::new()).into()) } else { result }
+}
+
+impl StandingReceive<'_> {
+    async fn run(&mut self, until: Instant) -> Result<(), Error> {
+        loop {
+            let credit = self.deliveries.credit();
+            let limit = credit.limit.saturating_add(self.skipped);
+            self.receive.grant(Credit { limit, ..credit }, self.sent + self.skipped);
+            let (has_unsent, has_room) =
+                (!self.unsent.grants().is_empty(), self.deliveries.has_room());
+            if has_unsent && has_room {
+                self.deliver().await?;
+                continue;
+            }
+            tokio::select! {
+                biased;
+                leases = self.receive.next(), if !has_unsent => {
+                    let Some(leases) = leases? else { return Ok(()) };
+                    self.unsent = leases;
+                    if self.unsent.grants().is_empty() {
+                        self.deliver().await?;
+                    }
+                }
+                () = sleep_until(until), if has_unsent => return Err(detached_error()),
+                is_open = self.deliveries.credit_changed() => {
+                    is_open.then_some(()).ok_or_else(detached_error)?;
+                }
+            }
+        }
+    }
+
+    /// Sends the first unsent messages, as many as fit in a response; none for an empty refill.
+    async fn deliver(&mut self) -> Result<(), Error> {
+        let (count, MessageRecords { messages, payloads, .. }) = self.load_first().await?;
+        let (sent, response) = (messages.len(), Response::Received(messages).encode());
+        if !self.deliveries.send(response, payloads).await {
+            return Err(detached_error());
+        }
+        self.unsent.hand_over_first(count);
+        (self.sent, self.skipped) = (self.sent + sent as u64, self.skipped + (count - sent) as u64);
+        self.has_delivered = true;
+        Ok(())
+    }
+
+    /// Reads the messages of the first unsent leases, and returns the number of those leases. The
+    /// consumer's node reports only the last lease that it has seen, so none may be left out.
+    async fn load_first(&mut self) -> Result<(usize, MessageRecords), Error> {
+        let (reading, queue) = (self.reading, self.queue);
+        let limit = reading.node.options.queues.receive_bytes_max as u64;
+        let mut grants = self.unsent.grants();
+        loop {
+            let loaded =
+                load(reading, queue, grants.iter().map(to_delivered).collect(), Some(limit));
+            let loaded = loaded.await;
+            if !loaded.as_ref().is_ok_and(|it| it.messages.len() == grants.len()) {
+                reading.check_hosted([queue]).await?;
+            }
+            let mut records = loaded?;
+            if records.left.is_none() && records.damage.is_none() {
+                return Ok((grants.len(), records));
+            }
+            let pairs = records.messages.iter().zip(grants);
+            let count = pairs.take_while(|(message, grant)| message.lease == grant.lease).count();
+            if count > 0 {
+                records.messages.truncate(count);
+                return Ok((count, records));
+            }
+            if grants.len() > 1 {
+                grants = &grants[..1];
+                continue;
+            }
+            let (offsets, error) = records.damage.ok_or_else(detached_error)?;
+            let delay_ms = postponement_ms(reading, queue, offsets.start, &error).ok_or(error)?;
+            let leases = std::mem::replace(&mut self.unsent, self.receive.guard(Vec::new()));
+            Box::pin(leases.postpone(offsets, delay_ms, reading.deadline)).await?;
+            return Err(detached_error());
+        }
+    }
+}
