@@ -65,7 +65,8 @@ final class KeyedRecords {
   private static void produce(String servers, String topic, int seconds, int rate) {
     Map<String, Object> to = Map.of("bootstrap.servers", servers);
     var random = new Random(1);
-    try (var producer = new KafkaProducer<>(to, new StringSerializer(), new ByteArraySerializer())) {
+    try (var producer =
+        new KafkaProducer<>(to, new StringSerializer(), new ByteArraySerializer())) {
       producer.partitionsFor(topic);
       long start = System.nanoTime();
       for (int number = 0; number < seconds * rate; number++) {

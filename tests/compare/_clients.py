@@ -22,7 +22,9 @@ SAMPLE_TIMEOUT_S = 300
 # The seconds of a steady workload in which its clients still connect.
 SKIPPED_SECONDS = 3
 # A second's deliveries, and their median and 99th percentile in microseconds.
-SECOND = re.compile(r"time [\d.]+ s.*received: (\d+) msg/s.*?consumer latency: \d+/(\d+)/.*?/.*?/(\d+)")
+SECOND = re.compile(
+    r"time [\d.]+ s.*received: (\d+) msg/s.*?consumer latency: \d+/(\d+)/.*?/.*?/(\d+)"
+)
 NAMES = (f"compare-{number}" for number in itertools.count())
 
 
@@ -148,7 +150,11 @@ def run_library(
 class JavaTools:
     """The peers' own tools. Each stays in one JVM, so that it needs to warm up only once."""
 
-    ARTIFACTS = {"ProducerPerformance": KAFKA_TOOLS, "PerfTest": PERF_TEST, "KeyedRecords": KAFKA_TOOLS}
+    ARTIFACTS = {
+        "ProducerPerformance": KAFKA_TOOLS,
+        "PerfTest": PERF_TEST,
+        "KeyedRecords": KAFKA_TOOLS,
+    }
 
     def __init__(self) -> None:
         self.programs: dict[str, Program] = {}

@@ -369,6 +369,7 @@ async fn overlapping_sends_are_each_leased_by_their_own_commit() {
         node.send_steadily(1),
         Box::pin(node.receive_pipelined(&consumer, 1, async {}))
     );
+    consumer.set_credit(0);
     let poll = async |_| {
         assert_eq!(node.receive_q(1, 5_000).await.expect("received").len(), 1);
         Instant::now()

@@ -24,6 +24,7 @@ mod registry;
 mod tracker;
 
 pub use self::breaker::{BreakerState, millis};
+pub(crate) use self::errors::detached_error;
 pub use self::errors::{exclusive_consumer_error, in_use_error, owned_error};
 pub use self::index::{ConsumerIndex, ConsumerRef, Round, SILENT_ROUNDS_MAX, ShardConsumers};
 pub use self::registry::{CONSUMERS_MAX, ConsumerStats, DeleteReason, DeliveryPlan, RECONNECT_MIN};

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::records::load_local;
 use self::records::{MessageRecords, load, mark_qualified, postponement_ms, to_delivered};
-use crate::consumers::change::detached_error;
+use crate::consumers::detached_error;
 use crate::consumers::{ConsumerStats, leader};
 use crate::delivery::dispatcher::PendingReceive;
 use crate::delivery::leased::LeaseGuard;

@@ -96,3 +96,34 @@ async fn an_expired_command_fails_in_time_and_only_its_prefix_is_proposed() {
     assert_eq!((&commands[0].bytes[..], commands[0].payloads.len()), (&b"co"[..], 0));
     assert_eq!(submitter.0.admission.pending_bytes(), commands[0].size());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_command_waits_for_another_one_or_for_its_time() {
+    let nodes = cluster(3).await;
+    let shard = &nodes[0].shard;
+    let defer = |time: Duration| {
+        let timing = Timing { deferred_until: Some(Instant::now() + time), expiry: None };
+        shard.submit_timed("deferred".into(), Vec::new(), timing)
+    };
+    let (started, late, early) = (Instant::now(), defer(SECOND * 9), defer(SECOND));
+    assert_eq!(late.await.unwrap().index, early.await.unwrap().index);
+    assert!((SECOND..SECOND * 2).contains(&started.elapsed()));
+
+    let (started, deferred) = (Instant::now(), defer(SECOND * 9));
+    sleep(SECOND).await;
+    let immediate = shard.submit("immediate".into(), Vec::new()).await.unwrap();
+    assert_eq!(deferred.await.unwrap().index, immediate.index);
+    assert!(started.elapsed() < SECOND * 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejecting_some_commands_of_an_entry_keeps_the_others() {
+    let nodes = cluster(3).await;
+    let shard = &nodes[0].shard;
+    let mut pending = [vec![], vec!["payload".into()], vec![]]
+        .map(|payloads| shard.submit("command".into(), payloads));
+    let (mut commands, entry) = shard.0.submitter.take().unwrap();
+    entry.reject(&mut commands, |it| !it.payloads.is_empty(), &ProposeError::Stopping);
+    let outcomes = pending.each_mut().map(|it| it.now_or_never());
+    assert_eq!((commands.len(), outcomes), (2, [None, Some(Err(ProposeError::Stopping)), None]));
+}

@@ -73,7 +73,7 @@ impl Window {
         } else if is_large {
             Some(now)
         } else {
-            let least = if self.has_short_commits(now) { SHORT_COMMIT } else { INTERVAL_MIN };
+            let least = if self.latency_min < SHORT_COMMIT { SHORT_COMMIT } else { INTERVAL_MIN };
             Some(self.proposed_at? + least.max(self.latency / ENTRIES_PER_COMMIT))
         }
     }

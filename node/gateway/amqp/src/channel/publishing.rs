@@ -102,9 +102,8 @@ impl PublishPipeline {
         let Some(next) = self.pending.front() else { return false };
         // A direct reply bypasses the queues, so only waiting keeps it behind earlier messages.
         let round = self.round.as_ref().filter(|_| next.reply_address().is_none());
-        self.in_flight.is_empty()
-            || round
-                .is_some_and(|it| (self.window.is_open() || !it.is_congested()) && it.has_room())
+        let is_open = |it: &StoreRound| self.window.is_open() || !it.is_congested();
+        self.in_flight.is_empty() || round.is_some_and(|it| is_open(it) && it.has_room())
     }
 
     /// Starts storing the publishes that have arrived, if there is room.
@@ -132,7 +131,7 @@ impl PublishPipeline {
         self.checked = None;
     }
 
-    /// Waits until the oldest batch is stored or the next one may start. Sends the publisher confirms
+    /// Waits until the oldest batch is stored or another may start. Sends the publisher confirms
     /// and `basic.return` frames of the stored batches. Cancel safe.
     pub(super) async fn complete_batch(&mut self) -> Result<(), AmqpError> {
         if self.in_flight.is_empty() {

@@ -175,7 +175,7 @@ async fn amqp_responder_replies_to_a_request_from_another_protocol() {
 
 #[tokio::test(start_paused = true)]
 async fn streamed_messages_share_commits_and_are_stored_on_disconnect() {
-    let node = TestNode::start().await;
+    let node = TestNode::with_sync_time(Duration::from_millis(3)).await;
     let (mut client, mut reader) = (node.connect().await, node.connect().await);
     let entries = || -> u64 { node.0.broker.shard_statuses().iter().map(|it| it.last.0).sum() };
     let before = entries();

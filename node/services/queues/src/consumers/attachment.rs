@@ -113,7 +113,7 @@ impl Attachment {
         self.credit.lock().expect("nothing panics under this lock")
     }
 
-    /// Makes the next request return the leases of a canceled receive. Returns whether there was one.
+    /// Makes the next request return the leases of a canceled receive. True if there was one.
     pub(super) fn doubt_unseen(&self) -> bool {
         let has_unseen = std::mem::take(&mut self.credit().has_unseen);
         self.state().is_in_doubt |= has_unseen;

@@ -11,6 +11,7 @@ use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use tokio::time::{Instant, timeout_at};
 
+use super::errors::detached_error;
 use crate::consumers::{ConsumerRef, exclusive_consumer_error, in_use_error, owned_error};
 use crate::limits::CATALOG_TIMEOUT;
 use crate::lookup::{destination, unexpected_reply};
@@ -28,12 +29,6 @@ pub struct DeleteIf {
     pub unused: bool,
     /// The queue must have no available message.
     pub empty: bool,
-}
-
-pub(crate) fn detached_error() -> Error {
-    let detail = "the consumer was detached and its messages were released, because its node did \
-                  not reach the queue's leader for 3 s: consume again";
-    Error::new(Kind::Unavailable, Code::CONSUMER_DETACHED, detail)
 }
 
 /// Returns the number of released messages, and whether the queue is closed.

@@ -95,7 +95,7 @@ impl CreditState {
         self.set_credit(self.credit);
     }
 
-    /// Takes the messages that have arrived: at most `max` or the credit, plus `read_ahead`. Returns
+    /// Takes the messages that have arrived: at most `max` or the credit, plus `read_ahead`. Takes
     /// none after an empty refill, and when the standing receive has ended.
     pub(crate) fn poll_messages(
         &mut self,
@@ -146,7 +146,7 @@ impl CreditState {
         is_stalled
     }
 
-    /// Returns the wait of a poll that stands in for a standing receive. It cannot report the credit
+    /// Returns the wait of a poll that stands in for a standing receive. It cannot report credit
     /// that settlements add, so it is repeated soon if much of that is in use.
     pub(crate) fn poll_wait_ms(&mut self, max: u32, wait_ms: u32) -> u32 {
         self.largest_poll = self.largest_poll.max(max);

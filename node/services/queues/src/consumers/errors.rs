@@ -1,4 +1,4 @@
-//! The errors for a consumer that another one excludes.
+//! The errors for a consumer that is excluded or detached.
 
 use kontiki_shards::{Code, Error, Kind};
 
@@ -23,4 +23,10 @@ pub fn exclusive_consumer_error() -> Error {
 pub fn in_use_error() -> Error {
     let detail = "queue has other consumers: retry after they leave";
     Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail)
+}
+
+pub(crate) fn detached_error() -> Error {
+    let detail = "the consumer was detached and its messages were released, because its node did \
+                  not reach the queue's leader for 3 s: consume again";
+    Error::new(Kind::Unavailable, Code::CONSUMER_DETACHED, detail)
 }

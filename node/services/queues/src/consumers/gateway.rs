@@ -13,8 +13,9 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
 use super::attachment::{Attachment, AttachmentState, CONFIRMED_FOR, Phase, random_key};
-use super::change::{detach_all, detached_error};
+use super::change::detach_all;
 use super::credit::CreditState;
+use super::errors::detached_error;
 use crate::consumers::millis;
 use crate::delivery::leased::Leased;
 use crate::limits::CONSUMER_BYTES_MAX;

@@ -15,7 +15,8 @@ use kontiki_state::queue::{
 use kontiki_storage::id::PartitionId;
 use tokio::time::{Instant, timeout};
 
-use super::change::{detached_error, submit};
+use super::change::submit;
+use super::errors::detached_error;
 use crate::administration::cleanup;
 use crate::consumers::{
     CONSUMERS_MAX, ConsumerStats, ConsumerTracker, DeleteReason, exclusive_consumer_error,

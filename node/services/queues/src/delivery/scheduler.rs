@@ -30,7 +30,7 @@ pub(crate) use self::command::{LeaseCommand, LeaseOutcome};
 pub(crate) use self::receiver::{Identity, ReceiveKind, ReceiveParams};
 use self::receiver::{Phase, Rank, Receiver, TURN_GRACE};
 use crate::consumers::DeliveryPlan;
-use crate::consumers::change::detached_error;
+use crate::consumers::detached_error;
 use crate::limits::MESSAGES_MAX;
 
 /// How long a queue still counts on a consumer after its last receive.

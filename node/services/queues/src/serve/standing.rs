@@ -10,7 +10,7 @@ use kontiki_storage::id::PartitionId;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::records::{MessageRecords, load, postponement_ms, to_delivered};
-use crate::consumers::change::detached_error;
+use crate::consumers::detached_error;
 use crate::delivery::dispatcher::PendingReceive;
 use crate::delivery::leased::LeaseGuard;
 

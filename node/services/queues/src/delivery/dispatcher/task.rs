@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{Dispatcher, State};
 use crate::consumers::DeliveryPlan;
-use crate::consumers::change::detached_error;
+use crate::consumers::detached_error;
 use crate::delivery::leased::LeaseGuard;
 use crate::delivery::scheduler::Observation;
 use crate::state::Queues;
@@ -189,7 +189,7 @@ impl Task {
         }
     }
 
-    /// Ends the receives of consumers that have left, and decides which of the others may be served.
+    /// Ends the receives of consumers that have left, and decides which others may be served.
     fn plan(&self, Snapshot { settings, state: queue, .. }: &Snapshot) -> DeliveryPlan {
         let Dispatcher { replica, queue: id, consumers, term, .. } = &*self.dispatcher;
         if queue.consumers.is_stored {

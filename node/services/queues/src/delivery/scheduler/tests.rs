@@ -196,7 +196,14 @@ proptest! {
     fn consumers_with_credit_take_turns(count in 1..6_usize, events in events()) {
         let mut fixture = Fixture::new();
         let ids: Vec<u64> = (0..count).map(|_| fixture.stand(0, 900)).collect();
-        events.iter().chain([&Event::Wait]).for_each(|event| run(&mut fixture, &ids, event));
+        for event in events.iter().chain([&Event::Wait]) {
+            // A write shares its entry with the command that is appended to it.
+            let event = match event {
+                Event::Commit(count) => &Event::Commit(count * 2),
+                Event::Publish(_) | Event::Grant(..) | Event::Wait => event,
+            };
+            run(&mut fixture, &ids, event);
+        }
         for (first, id) in ids.iter().enumerate() {
             let turns = (first as u64..fixture.messages.end).step_by(count);
             prop_assert_eq!(fixture.got(*id).len(), turns.count());
