@@ -387,7 +387,7 @@ async fn the_leases_of_a_consumer_that_stops_receiving_return_in_order_without_a
     let pause = async {
         sleep(SLOW_SYNC * 2).await;
         assert!(node.session.describe_queue("q").await.expect("the queue exists").leased > 1);
-        sleep(SLOW_SYNC * 30).await;
+        sleep(SLOW_SYNC * 10).await;
         assert_eq!(node.available_q().await, 11);
     };
     tokio::join!(node.send_steadily(1), Box::pin(node.receive_pipelined(&consumer, 1, pause)));

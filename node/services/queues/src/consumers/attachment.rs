@@ -139,11 +139,13 @@ pub(crate) struct Attachments {
     /// Identifies this process, so that the consumers of an earlier one on this node expire.
     pub(super) gateway: u64,
     all: Mutex<ByShard>,
+    /// Whether a consumer has received messages since the last heartbeat.
+    pub(super) is_delivering: AtomicBool,
 }
 
 impl Attachments {
     pub(crate) fn new(random: [u8; 16]) -> Self {
-        Self { gateway: random_key(random), all: Mutex::default() }
+        Self { gateway: random_key(random), all: Mutex::default(), is_delivering: false.into() }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, ByShard> {

@@ -1,7 +1,8 @@
 //! The requests of connected consumers to their queues' leaders, and this node's heartbeats.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_shards::boxed;
@@ -26,6 +27,8 @@ use crate::state::Queues;
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// The interval of a node's heartbeats to each shard on which it has consumers.
 const GATEWAY_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+/// The checks for stalled consumers in that interval. An idle node makes only one.
+const STALL_CHECKS: u32 = 5;
 /// How long a failed detach is repeated.
 const DETACH_RETRY_MAX: Duration = Duration::from_secs(60);
 
@@ -233,6 +236,7 @@ impl Queues {
                 return Err(detached_error());
             }
             consumer.state().unseen_from = last + 1;
+            self.attachments.is_delivering.store(true, Ordering::Relaxed);
             Ok(received)
         };
         let error = match checked.await {
@@ -344,17 +348,39 @@ impl Queues {
 pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
     let mut pending = Tasks::<()>::default();
     loop {
-        tokio::time::sleep(GATEWAY_HEARTBEAT_INTERVAL).await;
+        let is_delivering = &queues.attachments.is_delivering;
+        let was_delivering = is_delivering.swap(false, Ordering::Relaxed);
+        for check in 1..=STALL_CHECKS {
+            tokio::time::sleep(GATEWAY_HEARTBEAT_INTERVAL / STALL_CHECKS).await;
+            if check == STALL_CHECKS || was_delivering || is_delivering.load(Ordering::Relaxed) {
+                return_stalled(queues);
+            }
+        }
         pending.take_finished();
         let is_supported = queues.node.supports(FeatureLevel::STORED_CONSUMERS);
         queues.attachments.follow_moves(&queues.node);
         queues.attachments.lock().retain(|shard, all| {
             all.retain(|_, consumer| consumer.strong_count() > 0);
-            let consumers = all.values().filter_map(std::sync::Weak::upgrade).collect();
+            let consumers = all.values().filter_map(Weak::upgrade).collect();
             let heartbeat = send_heartbeat(Arc::clone(queues), *shard, consumers, is_supported);
             pending.spawn("heartbeat", Box::pin(heartbeat));
             !all.is_empty()
         });
+    }
+}
+
+/// Returns the messages that consumers have not taken since the previous call.
+fn return_stalled(queues: &Arc<Queues>) {
+    let all = queues.attachments.lock();
+    let consumers: Vec<_> =
+        all.values().flat_map(|all| all.values()).filter_map(Weak::upgrade).collect();
+    drop(all);
+    for consumer in consumers {
+        let is_stalled = consumer.credit().cancel_if_stalled();
+        if consumer.credit().has_unseen {
+            let returning = Arc::clone(queues).return_unseen(consumer, is_stalled);
+            queues.node.spawn("unseen leases", returning);
+        }
     }
 }
 
@@ -367,11 +393,6 @@ async fn send_heartbeat(
 ) {
     let stored = consumers.into_iter().filter_map(|consumer| {
         let state = *consumer.state();
-        let is_stalled = consumer.credit().cancel_if_stalled();
-        if consumer.credit().has_unseen {
-            let returning = Arc::clone(&queues).return_unseen(Arc::clone(&consumer), is_stalled);
-            queues.node.spawn("unseen leases", returning);
-        }
         state.is_stored().then(|| (state.key, Arc::downgrade(&consumer)))
     });
     let (stored, sent_at): (Vec<_>, _) = (stored.collect(), Instant::now());
