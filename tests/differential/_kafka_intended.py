@@ -41,7 +41,6 @@ MISSING_APIS = {
 MISSING_FEATURES = {
     f"{it}.version"
     for it in (
-        "metadata",
         "kraft",
         "group",
         "streams",
@@ -128,9 +127,14 @@ FEATURES = [
         lambda d: d.field("ApiKey") in (8, 9, 18, 28, 35, 42) and d.kafka == d.kontiki + 1,
     ),
     Intended(
-        "Only the versions of transactions and share groups are negotiated",
+        "Only the versions of the metadata, transactions and share groups are reported",
         "SupportedFeatures|FinalizedFeatures",
         lambda d: only_kafka(d).get("Name") in MISSING_FEATURES,
+    ),
+    Intended(
+        "The metadata has the fixed version of Kafka 4.1",
+        r"(Supported|Finalized)Features.M\w+",
+        lambda d: (d.field("Name"), d.kontiki) == ("metadata.version", 27),
     ),
     Intended(
         "Level 2 of share groups adds dead letter topics (KIP-1191), which Kontiki refuses",

@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from _cluster import Queue, bodies, refused, unique
+from _cluster import Queue, bodies, client, refused, unique
 from _fanout import sns, subscribe
 
 TLS_ONLY = {
@@ -43,6 +43,11 @@ def check_topic_attributes_read_back() -> None:
     for name, value in [("FifoTopic", "false"), ("SignatureVersion", "3")]:
         with refused("InvalidParameter", name):
             change(topic, name, value)
+
+
+def check_the_caller_identity_names_the_account_of_queues() -> None:
+    identity = client("sts").get_caller_identity()
+    assert identity["Account"] == identity["Arn"].split(":")[4] == Queue().arn.split(":")[4]
 
 
 def check_topic_tags() -> None:

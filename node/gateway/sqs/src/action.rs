@@ -91,13 +91,15 @@ impl Sqs {
 pub(crate) enum Action {
     Sqs(Sqs),
     Sns(Sns),
+    /// The only action of STS. Its responses and errors have the format of SNS.
+    GetCallerIdentity,
 }
 
 impl Action {
     pub(crate) fn service(self) -> Service {
         match self {
             Self::Sqs(_) => Service::Sqs,
-            Self::Sns(_) => Service::Sns,
+            Self::Sns(_) | Self::GetCallerIdentity => Service::Sns,
         }
     }
 
@@ -114,7 +116,7 @@ impl Action {
         match self {
             Self::Sqs(Sqs::PurgeQueue) => false,
             Self::Sqs(_) => !matches!(self.right(), Right::Read | Right::Write),
-            Self::Sns(_) => self.right() != Right::Write,
+            Self::Sns(_) | Self::GetCallerIdentity => self.right() != Right::Write,
         }
     }
 
@@ -127,6 +129,7 @@ impl Action {
         match self {
             Self::Sqs(action) => action.row(),
             Self::Sns(action) => action.row(),
+            Self::GetCallerIdentity => ("GetCallerIdentity", Right::Describe, true),
         }
     }
 }

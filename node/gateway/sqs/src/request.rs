@@ -108,6 +108,13 @@ async fn execute(
     match action {
         Action::Sqs(action) => sqs::dispatch(action, call, out).await,
         Action::Sns(action) => sns::dispatch(action, call, out).await,
+        Action::GetCallerIdentity => {
+            let (account, user) = (&gateway.options.account, session.client().principal().name());
+            out.text("Arn", &format!("arn:aws:iam::{account}:user/{user}"));
+            out.text("UserId", user);
+            out.text("Account", account);
+            Ok(())
+        }
     }
 }
 
@@ -188,6 +195,7 @@ fn parse_action(head: &Parts, input: Input<'_>) -> Result<Action, Fault> {
         // Both services have an `AddPermission` action; the API version identifies SNS.
         let is_sns = input.text("Version")? == Some("2010-03-31");
         let action = if is_sns { sns(name) } else { sqs(name).or_else(|| sns(name)) };
+        let action = action.or((name == "GetCallerIdentity").then_some(Action::GetCallerIdentity));
         let is_global = matches!(action, Some(Action::Sqs(Sqs::CreateQueue | Sqs::ListQueues)));
         (name, action.filter(|_| !(is_on_queue && is_global)))
     };

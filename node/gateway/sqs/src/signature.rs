@@ -119,11 +119,11 @@ impl Signature {
         let scope: Vec<&str> = self.scope().splitn(4, '/').collect();
         let today = self.time.get(..8).unwrap_or_default();
         let is_valid_scope =
-            matches!(scope[..], [day, _, "sqs" | "sns", "aws4_request"] if day == today);
+            matches!(scope[..], [day, _, "sqs" | "sns" | "sts", "aws4_request"] if day == today);
         if !is_valid_scope || self.credential.len() > CREDENTIAL_BYTES_MAX {
             let text = format!(
-                "Credential must be KEY/{today}/REGION/SERVICE/aws4_request, where SERVICE is sqs \
-                 or sns."
+                "Credential must be KEY/{today}/REGION/SERVICE/aws4_request, where SERVICE is \
+                 sqs, sns or sts."
             );
             return Err(Code::SignatureDoesNotMatch.with(text));
         }

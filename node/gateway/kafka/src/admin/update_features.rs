@@ -10,9 +10,11 @@ use super::{AdminError, authorize_cluster_change, error_fields};
 use crate::api::{Api, RequestContext};
 
 /// The name and level of each feature, and the feature level from which it is enabled: the versions
-/// of the transaction protocol (KIP-890) and of share groups (KIP-932).
-const FEATURES: [(&str, i16, FeatureLevel); 2] = [
+/// of the transaction protocol (KIP-890), of the metadata (27 tells tools that the release is 4.1),
+/// and of share groups (KIP-932).
+const FEATURES: [(&str, i16, FeatureLevel); 3] = [
     ("transaction.version", 2, FeatureLevel::TRANSACTIONS),
+    ("metadata.version", 27, FeatureLevel::TRANSACTIONS),
     ("share.version", 1, FeatureLevel::SHARE_GROUPS),
 ];
 

@@ -59,10 +59,13 @@ fn with_feature(
     (name, level, needed): (&'static str, i16, FeatureLevel),
     version: i16,
 ) -> ApiVersionsResponse {
+    // Low levels of the metadata name no release.
+    let min =
+        if name == "metadata.version" { level } else { i16::from(version < FEATURE_ZERO_SINCE) };
     let name = StrBytes::from_static_str(name);
     let supported = SupportedFeatureKey::default()
         .with_name(name.clone())
-        .with_min_version(if version >= FEATURE_ZERO_SINCE { 0 } else { 1 })
+        .with_min_version(min)
         .with_max_version(level);
     let finalized = FinalizedFeatureKey::default()
         .with_name(name)

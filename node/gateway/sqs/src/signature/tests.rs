@@ -67,6 +67,7 @@ fn clock_skew_of_fifteen_minutes_is_tolerated() {
 
 #[test]
 fn a_wrong_service_and_an_unsigned_target_are_rejected() {
+    assert!(Signature::from_request(&get("/", "sts", "")).unwrap().check_scope(SIGNED_MS).is_ok());
     let mut head = get("/", "s3", "");
     assert!(Signature::from_request(&head).unwrap().check_scope(SIGNED_MS).is_err());
     head.headers.insert("x-amz-target", "AmazonSQS.DeleteQueue".parse().unwrap());

@@ -282,6 +282,9 @@ impl Writer {
     fn root(&mut self, name: &str) {
         let namespace = match self.service() {
             Service::Sqs => "http://queue.amazonaws.com/doc/2012-11-05/",
+            Service::Sns if self.action == Some(Action::GetCallerIdentity) => {
+                "https://sts.amazonaws.com/doc/2011-06-15/"
+            }
             Service::Sns => "http://sns.amazonaws.com/doc/2010-03-31/",
         };
         self.raw(&["<?xml version=\"1.0\"?><", name, "Response xmlns=\"", namespace, "\">"]);

@@ -47,6 +47,8 @@ async fn clients_find_the_coordinator_and_the_transaction_version() {
         let response = client.call(version, &ApiVersionsRequest::default()).await;
         let feature = &response.finalized_features[0];
         assert_eq!((feature.name.as_str(), feature.max_version_level), ("transaction.version", 2));
+        let metadata = &response.finalized_features[1];
+        assert_eq!((metadata.name.as_str(), metadata.max_version_level), ("metadata.version", 27));
         assert!(response.finalized_features_epoch >= 0);
     }
 }
