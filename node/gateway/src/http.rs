@@ -17,7 +17,6 @@ use bytes::Bytes;
 use futures_util::future::{self, BoxFuture};
 use futures_util::{FutureExt as _, StreamExt as _};
 use http::{Request, Response};
-use http_body_util::Full;
 pub use hyper::body::Incoming;
 pub use hyper::ext::ReasonPhrase;
 use hyper::server::conn::http1;
@@ -27,7 +26,7 @@ use kontiki_broker::memory::Memory;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-pub use self::body::{BodyError, BodyLimits, counted, evictable, read_body};
+pub use self::body::{BodyError, BodyLimits, Continuation, evictable, read_body};
 use crate::accept::Acceptor;
 use crate::closing::StateWatch;
 use crate::connection::Connection;
@@ -46,7 +45,7 @@ pub trait Handler: Send + Sync {
 }
 
 /// The connection on which a request arrived.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Peer {
     /// The client's address, certificate and quota.
     pub info: PeerInfo,
@@ -127,7 +126,7 @@ async fn serve_connection(
         active.store(true, Ordering::Relaxed);
         let response = handler.handle(request, peer).await;
         active.store(true, Ordering::Relaxed);
-        Ok::<_, Infallible>(response.map(Full::new))
+        Ok::<_, Infallible>(body::complete(response))
     });
     // Disable half-close, so that a client's disconnect cancels its request. Otherwise the long
     // poll of a killed consumer could still lease a message.

@@ -102,7 +102,7 @@ impl TargetFinder {
         let (mut pending, mut visited) = (vec![first.to_owned()], BTreeSet::new());
         while let Some(name) = pending.pop().filter(|_| self.steps < STEPS_MAX) {
             if let (Some(virtual_host), Some(key)) = (host::of_default_exchange(&name), key) {
-                let queue = catalog.topic_named(&host::native(&virtual_host, key));
+                let queue = catalog.amqp_topic(&host::native(&virtual_host, key));
                 found.extend(queue.map(|queue| queue.topic));
                 continue;
             }

@@ -222,6 +222,8 @@ impl FeatureLevel {
     pub const OWNED_DEFINITIONS: Self = Self(10);
     /// The feature level from which Kafka's share groups exist.
     pub const SHARE_GROUPS: Self = Self(10);
+    /// AMQP streams may have any name, and topic permissions and the form of users are stored.
+    pub const RABBITMQ_RESOURCES: Self = Self(11);
     /// The feature level from which the catalog stores whether a user is local.
     pub const LOCAL_USERS: Self = Self(11);
     /// The feature level from which a restore or switch uses up no attempt of a message in flight.

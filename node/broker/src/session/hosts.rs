@@ -6,7 +6,7 @@ use kontiki_access::{Kind, Pattern, Permission, Right, Scope};
 use kontiki_queues::DeleteIf;
 use kontiki_shards::{Code, DeclarationTurn, Error, RetryPolicy, boxed};
 use kontiki_state::catalog::{
-    CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host,
+    CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host, validate_name,
 };
 use kontiki_storage::id::{NodeId, TopicId};
 use serde_json::Value;
@@ -174,9 +174,61 @@ impl Session {
         Ok(catalog.read(|catalog| {
             let declared = catalog.parameters().of(Component::Stream, Some(host));
             let topics =
-                declared.filter_map(|row| catalog.topic_named(&host::native(host, &row.key.name)));
+                declared.filter_map(|row| catalog.amqp_topic(&host::native(host, &row.key.name)));
             catalog.queues_in_host(host) + topics.filter(|topic| topic.queue.is_none()).count()
         }))
+    }
+
+    /// Returns up to `max` names of the queues and declared streams in a virtual host that sort
+    /// after `after`, in order. Omits those that the client may not see.
+    ///
+    /// # Errors
+    /// The node's catalog is not current.
+    pub fn queue_names(&self, host: &str, after: &str, max: usize) -> Result<Vec<String>, Error> {
+        let is_visible = |kind: Kind, name: &str| self.caller.may_see(kind, name);
+        self.require_current_catalog()?;
+        Ok(self.services.node.catalog.read(|catalog| {
+            let queues =
+                catalog.queues_after(host, after).filter(|it| is_visible(Kind::Queue, &it.name));
+            let streams = (catalog.parameters().of(Component::Stream, Some(host)))
+                .skip_while(|row| row.key.name.as_str() <= after)
+                .filter_map(|row| catalog.amqp_topic(&host::native(host, &row.key.name)))
+                .filter(|it| it.queue.is_none() && is_visible(Kind::Topic, &it.name));
+            let all = queues.take(max).chain(streams.take(max));
+            let mut names = Vec::from_iter(all.map(|it| host::local(&it.name).to_owned()));
+            names.sort();
+            names.truncate(max);
+            names
+        }))
+    }
+
+    /// Returns the visible exchanges of a virtual host that have bindings, each with the number
+    /// that AMQP can express. That number includes bindings that the client may not see.
+    ///
+    /// # Errors
+    /// The node's catalog is not current.
+    pub fn binding_counts(&self, host: &str) -> Result<Vec<(String, usize)>, Error> {
+        self.require_current_catalog()?;
+        let mut all = self.services.node.catalog.read(|it| it.routes().amqp_counts(host));
+        all.retain(|(name, _)| self.caller.may_see(Kind::Exchange, &host::native(host, name)));
+        Ok(all)
+    }
+
+    /// Returns the name of the topic that stores a stream, or would store a new one. In `/`, a name
+    /// that Kafka's rules refuse gets the virtual host's prefix.
+    #[must_use]
+    pub fn stream_topic(&self, host: &str, name: &str) -> String {
+        let may_map = self.has_feature_level(FeatureLevel::RABBITMQ_RESOURCES);
+        let native = host::native(host, name);
+        self.services.node.catalog.read(|catalog| {
+            if let Some(topic) = catalog.amqp_topic(&native) {
+                return topic.name.clone();
+            }
+            let is_refused = validate_name(name).is_err()
+                || kontiki_topics::is_internal_topic(name)
+                || catalog.colliding(name).any(|it| it.queue.is_none());
+            if is_refused && may_map { host::prefix(host) + name } else { native.to_string() }
+        })
     }
 
     /// Returns the id of a topic that is not a queue, if it exists and the client may see it.
@@ -312,11 +364,15 @@ impl Session {
     fn may_see(&self, key: &ParameterKey) -> bool {
         let client = self.client();
         match key.component {
-            Component::Permission => client.allowed_on(Right::Describe, Scope::Access),
-            Component::Global | Component::Owner => client.allowed_on(Right::Alter, Scope::Cluster),
-            Component::Stream => {
-                client.allowed(Right::Describe, Kind::Topic, &host::native(&key.host, &key.name))
+            Component::Permission | Component::TopicPermission | Component::User => {
+                client.allowed_on(Right::Describe, Scope::Access)
             }
+            Component::Global | Component::Owner => client.allowed_on(Right::Alter, Scope::Cluster),
+            Component::Stream => client.allowed(
+                Right::Describe,
+                Kind::Topic,
+                &self.stream_topic(&key.host, &key.name),
+            ),
             Component::Host | Component::Policy | Component::OperatorPolicy | Component::Limit => {
                 client.may_access_host(&key.host)
             }
@@ -333,6 +389,8 @@ impl Session {
             Component::Stream => ("stream", &key.name),
             Component::Global => ("global", &key.name),
             Component::Owner => ("owner", &key.name),
+            Component::TopicPermission => ("topic_permission", &key.name),
+            Component::User => ("user", &key.name),
         };
         let detail = || format!("component={component} vhost={:?} value={value}", key.host);
         Call::new(&self.caller, verb, name, detail).ensure(self.check_change(verb, key))
@@ -346,11 +404,11 @@ impl Session {
     fn check_change(&self, verb: Verb, key: &ParameterKey) -> Result<(), Error> {
         self.caller.admit()?;
         match key.component {
-            Component::Permission => {
+            Component::Permission | Component::TopicPermission | Component::User => {
                 self.caller.authorize_for(verb, Right::Alter, Kind::Access, "")
             }
             Component::Stream => {
-                let topic = host::native(&key.host, &key.name);
+                let topic = self.stream_topic(&key.host, &key.name);
                 self.caller.authorize_for(verb, Right::Create, Kind::Topic, &topic)
             }
             Component::Policy if self.is_policymaker(&key.host) => {
@@ -378,6 +436,8 @@ fn needs_backtracking(Parameter { key, value }: &Parameter) -> Result<bool, Erro
         | Component::Limit
         | Component::Stream
         | Component::Global
-        | Component::Owner => Ok(false),
+        | Component::Owner
+        | Component::TopicPermission
+        | Component::User => Ok(false),
     }
 }

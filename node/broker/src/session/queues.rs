@@ -231,6 +231,17 @@ impl Session {
         call.finish(result)
     }
 
+    /// Returns those of the named queues that exist and that the client may see, with their counts.
+    ///
+    /// # Errors
+    /// The client has exceeded its request rate.
+    #[boxed]
+    pub async fn count_queues(&self, mut names: Vec<String>) -> Result<Vec<QueueListing>, Error> {
+        let call = self.caller.start(Verb::ListQueues, "")?;
+        names.retain(|name| self.caller.may_see(Kind::Queue, name));
+        call.finish(Ok(self.services.queues.count_queues(&names).await))
+    }
+
     /// Sends messages. Their order in the queue is fixed as soon as this returns; the future
     /// resolves to a result for each message once a quorum has them on disk.
     ///

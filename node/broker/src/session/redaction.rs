@@ -1,6 +1,7 @@
 //! Replaces the names of objects that a client may not describe, where the description of another
 //! object or an error refers to them.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use kontiki_state::catalog::host;
 use serde_json::{Map, Value};
 
 use super::caller::{Caller, ItemResults};
-use super::routes::{DECLARATION_LABEL, kind_of};
+use super::routes::{DECLARATION_LABEL, kind_of, resolve};
 use super::{Protocol, Session};
 
 /// The text that replaces the name of an object that the client may not describe.
@@ -258,16 +259,16 @@ impl Session {
         let mut shown = arguments.clone();
         for (key, value) in &mut shown {
             let Some(name) = value.as_str().filter(|name| !name.is_empty()) else { continue };
-            let name = host::native(virtual_host, name).into_owned();
+            let mut name: Cow<'_, str> = Cow::Owned(host::native(virtual_host, name).into_owned());
             let kind = match key.strip_prefix("x-").unwrap_or(key) {
                 "alternate-exchange" | "dead-letter-exchange" => Some(Kind::Exchange),
                 "dead-letter-routing-key" => {
                     let exchange = arguments.get(&key.replace("routing-key", "exchange"));
                     match exchange.and_then(Value::as_str) {
-                        Some("") => kind_of(&self.services.node, &name).or(Some(Kind::Queue)),
+                        Some("") => resolve(&self.services.node, &mut name).or(Some(Kind::Queue)),
                         Some(_) => None,
                         // A queue may combine a policy's key with the default exchange.
-                        None => kind_of(&self.services.node, &name),
+                        None => resolve(&self.services.node, &mut name),
                     }
                 }
                 _ => None,

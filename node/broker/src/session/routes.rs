@@ -6,6 +6,7 @@
 //! the source. For an exchange, `write` on it suffices, whatever it is bound to. For a default
 //! exchange, the queues that it reaches are checked instead.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use kontiki_access::{Kind, Pattern, Right};
@@ -85,8 +86,8 @@ impl Caller {
         host: Option<&str>,
         key: &str,
     ) -> Result<(), Error> {
-        let name = host.map_or(key.into(), |host| host::native(host, key));
-        let kind = host.and_then(|_| kind_of(node, &name)).unwrap_or(Kind::Queue);
+        let mut name = host.map_or(key.into(), |host| host::native(host, key));
+        let kind = host.and_then(|_| resolve(node, &mut name)).unwrap_or(Kind::Queue);
         self.authorize_for(Verb::Publish, Right::Write, kind, &name)
     }
 }
@@ -95,6 +96,17 @@ impl Caller {
 pub(super) fn kind_of(node: &Node, name: &str) -> Option<Kind> {
     let is_queue = node.catalog.read(|it| it.topic_named(name).map(|topic| topic.queue.is_some()));
     is_queue.map(|is_queue| if is_queue { Kind::Queue } else { Kind::Topic })
+}
+
+/// Like [`kind_of`], for a result of [`host::native`]. Replaces it if a stream has another topic.
+pub(super) fn resolve(node: &Node, name: &mut Cow<'_, str>) -> Option<Kind> {
+    node.catalog.read(|catalog| {
+        let topic = catalog.amqp_topic(name)?;
+        if topic.name != *name {
+            *name = Cow::Owned(topic.name.clone());
+        }
+        Some(if topic.queue.is_some() { Kind::Queue } else { Kind::Topic })
+    })
 }
 
 impl Session {
@@ -279,13 +291,13 @@ impl Session {
             return Ok(());
         }
         if let Some(key) = key {
-            let name = &*host::native(&host, key);
-            return match kind_of(&self.services.node, name) {
-                Some(kind) => require(need, (kind, name)),
+            let (mut name, topic) = (host::native(&host, key), self.stream_topic(&host, key));
+            return match resolve(&self.services.node, &mut name) {
+                Some(kind) => require(need, (kind, &*name)),
                 // The destination does not exist yet. It may later be created as a queue or as a
                 // stream, so check both.
-                None => require(need, (Kind::Queue, name))
-                    .and_then(|()| require(Requirement::NotDenied, (Kind::Topic, name))),
+                None => require(need, (Kind::Queue, &*name))
+                    .and_then(|()| require(Requirement::NotDenied, (Kind::Topic, &*topic))),
             };
         }
         // Without a fixed routing key, messages can reach any queue or stream of the virtual host,

@@ -3,21 +3,24 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kontiki_amqp::topology::{Arguments, Binding, Destination, Queue, QueueType, VirtualHost};
+use kontiki_broker::Error;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-use crate::call::RequestContext;
-use crate::exchanges;
 use crate::fields::{self, merged};
+use crate::listing::Listing;
 use crate::response::{ApiError, ApiResponse, Result};
+use crate::{exchanges, queues};
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
 
+type Page<T> = std::result::Result<Vec<T>, Error>;
+
 /// A source exchange and a destination. Several bindings can connect the same pair.
 pub(crate) struct BindingEndpoints {
-    source: String,
-    destination: Destination,
+    pub(crate) source: String,
+    pub(crate) destination: Destination,
 }
 
 impl BindingEndpoints {
@@ -28,10 +31,6 @@ impl BindingEndpoints {
             _ => return Err(ApiError::bad_request("destination_type: expected queue or exchange")),
         };
         Ok(Self { source: exchanges::name(source).to_owned(), destination })
-    }
-
-    pub(crate) fn list(&self, host: &VirtualHost) -> Result<Vec<Value>> {
-        matching(host, Some(&self.source), Some(&self.destination))
     }
 
     pub(crate) fn get(&self, host: &VirtualHost, key: &str) -> Result<Value> {
@@ -54,38 +53,68 @@ impl BindingEndpoints {
     }
 
     /// Finds a binding by its RabbitMQ `properties_key`. A binding without arguments is also found
-    /// by its plain routing key, which some tools send.
+    /// by its plain routing key, which some tools send. Earlier releases wrote `%20` for `+`.
     fn find(&self, host: &VirtualHost, key: &str) -> Result<Binding> {
-        let all = between(host, Some(&self.source), Some(&self.destination))?;
-        let plain = || all.iter().find(|one| one.key == key && one.arguments.is_empty());
-        all.iter()
-            .find(|one| properties_key(one) == key)
-            .or_else(plain)
-            .cloned()
-            .ok_or_else(ApiError::not_found)
+        let (wanted, mut plain) = (key.replace("%20", "+"), None);
+        for page in bindings_to(host, Some(&self.source), &self.destination) {
+            for one in page? {
+                if properties_key(&one) == wanted {
+                    return Ok(one);
+                } else if one.key == key && one.arguments.is_empty() {
+                    plain = Some(one);
+                }
+            }
+        }
+        plain.ok_or_else(ApiError::not_found)
     }
 }
 
-pub(crate) fn list(call: &RequestContext, host: Option<&str>) -> Result<Vec<Value>> {
-    let mut all = Vec::new();
-    for host in call.readable_hosts(host)? {
-        all.extend(matching(&host, None, None)?);
+/// Lists the bindings with this source and destination; `None` matches any.
+pub(crate) async fn list(
+    hosts: &[VirtualHost],
+    source: Option<&str>,
+    destination: Option<&Destination>,
+    mut list: Listing<'_>,
+) -> Result<()> {
+    // Bindings have no names, and the virtual hosts are already in order.
+    list.is_sorted &= !list.keeps_order();
+    for host in hosts {
+        if let Some(destination) = destination {
+            add_pages(host, None, bindings_to(host, source, destination), &mut list).await?;
+            continue;
+        }
+        if source.unwrap_or_default().is_empty() {
+            let count = queues::count(host)?;
+            add_pages(host, count, host.queue_names().map(implicit), &mut list).await?;
+        }
+        for (name, count) in host.session().binding_counts(host.name())? {
+            let count = host.session().client().may_do_everything().then_some(count);
+            if source.is_none_or(|source| source == name) && !list.skips(count, 0) {
+                add_pages(host, count, host.bindings_between(Some(&name), None), &mut list).await?;
+            }
+        }
     }
-    Ok(all)
+    list.finish().await
 }
 
-pub(crate) fn of_queue(host: &VirtualHost, name: &str) -> Result<Vec<Value>> {
-    let queue = Destination::Queue(host.inspect_queue(name)?.name);
-    matching(host, None, Some(&queue))
-}
-
-pub(crate) fn of_exchange(host: &VirtualHost, name: &str, as_source: bool) -> Result<Vec<Value>> {
-    let name = host.exchange(exchanges::name(name))?.name;
-    if as_source {
-        matching(host, Some(&name), None)
-    } else {
-        matching(host, None, Some(&Destination::Exchange(name)))
+/// Offers bindings to a list. If their `count` is known, it reads only as far as necessary.
+async fn add_pages(
+    host: &VirtualHost,
+    count: Option<usize>,
+    mut pages: impl Iterator<Item = Page<Binding>> + Send,
+    list: &mut Listing<'_>,
+) -> Result<()> {
+    let mut read = 0;
+    while !list.skips(count, read) {
+        let Some(page) = pages.next() else { break };
+        for binding in page? {
+            read += 1;
+            if list.admits("").await? {
+                list.push(to_json(host, &binding)).await?;
+            }
+        }
     }
+    Ok(())
 }
 
 pub(crate) fn definition(host: &VirtualHost, binding: &Binding) -> Value {
@@ -99,36 +128,30 @@ pub(crate) fn definition(host: &VirtualHost, binding: &Binding) -> Value {
     })
 }
 
-/// Returns the bindings with this source and destination; `None` matches any.
-fn between(
+/// Returns the bindings to a destination, from `source` or from any exchange.
+fn bindings_to(
     host: &VirtualHost,
     source: Option<&str>,
-    destination: Option<&Destination>,
-) -> Result<Vec<Binding>> {
-    let queues = match (source.unwrap_or_default(), destination) {
-        ("", None) => host.queues()?,
-        ("", Some(Destination::Queue(name))) => {
-            // Like the queue list, omit topics that were not declared as streams.
-            let is_listed = |queue: &Queue| queue.kind != QueueType::Stream || queue.is_declared();
-            host.inspect_queue(name).into_iter().filter(is_listed).collect()
-        }
-        _ => Vec::new(),
-    };
-    let implicit = queues.into_iter().map(|queue| Binding {
-        source: String::new(),
-        destination: Destination::Queue(queue.name.clone()),
-        key: queue.name,
-        arguments: Arguments::new(),
-    });
-    Ok(implicit.chain(host.bindings_between(source, destination)?).collect())
+    destination: &Destination,
+) -> impl Iterator<Item = Page<Binding>> + Send + use<> {
+    let mut names = Vec::new();
+    if let ("", Destination::Queue(name)) = (source.unwrap_or_default(), destination) {
+        // Like the queue list, omit topics that were not declared as streams.
+        let is_listed = |queue: &Queue| queue.kind != QueueType::Stream || queue.is_declared();
+        names.extend(host.inspect_queue(name).ok().filter(is_listed).map(|queue| queue.name));
+    }
+    std::iter::once(implicit(Ok(names))).chain(host.bindings_between(source, Some(destination)))
 }
 
-fn matching(
-    host: &VirtualHost,
-    source: Option<&str>,
-    destination: Option<&Destination>,
-) -> Result<Vec<Value>> {
-    Ok(between(host, source, destination)?.iter().map(|one| to_json(host, one)).collect())
+/// Returns the bindings of queues to the default exchange.
+fn implicit(queues: Page<String>) -> Page<Binding> {
+    let binding = |key: String| Binding {
+        source: String::new(),
+        destination: Destination::Queue(key.clone()),
+        key,
+        arguments: Arguments::new(),
+    };
+    Ok(queues?.into_iter().map(binding).collect())
 }
 
 fn to_json(host: &VirtualHost, binding: &Binding) -> Value {
@@ -137,7 +160,7 @@ fn to_json(host: &VirtualHost, binding: &Binding) -> Value {
 
 /// Returns the key that distinguishes a binding from others with the same source and destination.
 fn properties_key(binding: &Binding) -> String {
-    let key = escaped(&binding.key);
+    let key = escaped(&binding.key).replace("%20", "+");
     if binding.arguments.is_empty() {
         return if key.is_empty() { "~".to_owned() } else { key };
     }

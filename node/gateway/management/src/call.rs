@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use http::{Method, StatusCode, Uri};
-use kontiki_amqp::topology::VirtualHost;
+use kontiki_amqp::topology::{Hosts, VirtualHost};
 use kontiki_broker::{Broker, Client, Component, Listener, Protocol, Session, host};
 use percent_encoding::percent_decode_str;
 
@@ -37,6 +37,7 @@ impl Tag {
 
 pub(crate) struct RequestContext {
     pub(crate) broker: Broker,
+    pub(crate) hosts: Hosts,
     pub(crate) session: Session,
     pub(crate) ports: Arc<[Port]>,
     pub(crate) query: Query,
@@ -81,12 +82,12 @@ impl RequestContext {
     }
 
     pub(crate) fn host(&self, name: &str) -> Result<VirtualHost> {
-        Ok(VirtualHost::open(&self.broker, self.session.clone(), name)?)
+        Ok(self.hosts.open(&self.broker, self.session.clone(), name)?)
     }
 
     /// Opens a virtual host for reading only.
     pub(crate) fn readable_host(&self, name: &str) -> Result<VirtualHost> {
-        Ok(VirtualHost::open(&self.broker, self.read_session(), name)?)
+        Ok(self.hosts.open(&self.broker, self.read_session(), name)?)
     }
 
     /// Opens the named virtual host for reading, or all that the user can see.

@@ -60,10 +60,6 @@ pub(crate) async fn list(
 /// Lists consumers, and marks those that wait for a queue's single active consumer to leave.
 pub(crate) async fn consumers_of(call: &RequestContext, filter: &[(&str, &str)]) -> Vec<Value> {
     let (mut rows, session) = (list(call, RowKind::Consumers, filter).await, &call.unrestricted());
-    let queue_of = |row: &Value| {
-        let text = |name: &str| row["queue"][name].as_str().unwrap_or_default();
-        host::native(text("vhost"), text("name")).into_owned()
-    };
     let mut queues: BTreeSet<String> = rows.iter().map(queue_of).collect();
     queues.retain(|it| session.queue_info(it).is_ok_and(|it| it.settings.single_active_consumer));
     let requests = stream::iter(queues).map(|queue: String| async move {
@@ -87,19 +83,22 @@ pub(crate) async fn consumers_of(call: &RequestContext, filter: &[(&str, &str)])
     rows
 }
 
-/// Counts the consumers of all users by queue, for one queue or for all of a virtual host.
+/// Returns the name of a consumer's queue, with the prefix of its virtual host.
+fn queue_of(row: &Value) -> String {
+    let text = |name: &str| row["queue"][name].as_str().unwrap_or_default();
+    host::native(text("vhost"), text("name")).into_owned()
+}
+
+/// Counts the consumers of all users by [`queue_of`].
 pub(crate) async fn consumer_counts(
     call: &RequestContext,
-    host: &str,
-    queue: Option<&str>,
+    filter: &[(&str, &str)],
 ) -> BTreeMap<String, u32> {
-    let mut filter = vec![("/queue/vhost".to_owned(), host.to_owned())];
-    filter.extend(queue.map(|name| ("/queue/name".to_owned(), name.to_owned())));
+    let filter = filter.iter().map(|(at, text)| ((*at).to_owned(), (*text).to_owned())).collect();
     let query = ClientQuery { rows: RowKind::Consumers, user: None, filter, close: None };
     let mut counts = BTreeMap::new();
     for row in query.send(call).await {
-        let name = row["queue"]["name"].as_str().unwrap_or_default();
-        *counts.entry(name.to_owned()).or_insert(0) += 1;
+        *counts.entry(queue_of(&row)).or_insert(0) += 1;
     }
     counts
 }

@@ -8,7 +8,7 @@ use crate::call::RequestContext;
 use crate::clients::{self, RowKind, node_name};
 use crate::response::Result;
 use crate::statistics::Statistics;
-use crate::{exchanges, parameters, queues};
+use crate::{parameters, queues};
 
 /// The RabbitMQ version whose API is emulated. Tools choose their requests based on it.
 pub(crate) const RABBITMQ_VERSION: &str = "4.1.0";
@@ -36,11 +36,13 @@ fn global(call: &RequestContext, name: &str) -> Option<Value> {
 }
 
 pub(crate) async fn overview(call: &RequestContext) -> Result<Value> {
-    let mut queues = Vec::new();
+    let (mut queues, mut exchanges, mut trends) = (0, 0, Vec::new());
     for host in call.readable_hosts(None)? {
-        queues.extend(queues::statuses(&host).await?);
+        let (count, own) = queues::trends(&host).await?;
+        trends.extend(own);
+        queues += count;
+        exchanges += host.exchange_names()?.len();
     }
-    let exchanges = exchanges::list(call, None).await?.len();
     let connections = clients::list(call, RowKind::Counts, &[]).await;
     let sum = |at: usize| connections.iter().filter_map(|counts| counts[at].as_u64()).sum::<u64>();
     let kinds = DeclareExchange::kinds()
@@ -49,7 +51,7 @@ pub(crate) async fn overview(call: &RequestContext) -> Result<Value> {
     let listeners: Value = call.ports.iter().map(|port| port.to_json(&node)).collect();
     let tags = global(call, "cluster_tags").filter(Value::is_object).unwrap_or_else(|| json!({}));
     let churn: Value = CHURN.into_iter().map(|event| (event, 0)).collect();
-    let (statistics, trends) = (Statistics::new(call, 1), queues::trends(&queues));
+    let (statistics, trends) = (Statistics::new(call, 1), Vec::from_iter(&trends));
     Ok(json!({
         "product_name": "Kontiki", "product_version": env!("CARGO_PKG_VERSION"),
         "rabbitmq_version": RABBITMQ_VERSION, "management_version": RABBITMQ_VERSION,
@@ -63,7 +65,7 @@ pub(crate) async fn overview(call: &RequestContext) -> Result<Value> {
         "queue_totals": statistics.lengths(&trends),
         "object_totals": {
             "connections": connections.len(), "channels": sum(0), "consumers": sum(1),
-            "queues": queues.len(), "exchanges": exchanges,
+            "queues": queues, "exchanges": exchanges,
         },
     }))
 }

@@ -1,25 +1,31 @@
 //! HTTP request handling: authentication, body limits and response encoding.
 
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt as _, StreamExt as _, future, stream};
 use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use kontiki_amqp::topology::is_remote_guest;
 use kontiki_broker::memory::{Purpose, Share};
 use kontiki_gateway::authorization::Authorization;
 use kontiki_gateway::http::{
-    BodyError, BodyLimits, Handler, Incoming, Peer, ResponseFuture, counted, read_body,
+    BodyError, BodyLimits, Continuation, Handler, Incoming, Peer, ResponseFuture, evictable,
+    read_body,
 };
 use kontiki_gateway::peer_info::PeerInfo;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
+use tokio::sync::mpsc;
 
 use crate::call::{RequestContext, Tag};
+use crate::output::{CHUNK_BYTES, Output};
 use crate::response::{ApiError, ApiResponse, Result};
-use crate::{Gateway, health, listing, multipart, routes};
+use crate::{Gateway, health, multipart, routes};
 
 /// Approximate ratio of the memory of parsed JSON to the size of its text.
 const PARSED_FACTOR: usize = 12;
@@ -29,18 +35,18 @@ const RESPONSE_BYTES: usize = 16 << 10;
 
 impl Handler for Gateway {
     fn handle<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> ResponseFuture<'a> {
-        self.dispatch(request, &peer.info).map(move |result| self.response(result)).boxed()
+        self.dispatch(request, peer).map(move |result| self.response(result, peer)).boxed()
     }
 }
 
 impl Gateway {
-    async fn dispatch(&self, request: Request<Incoming>, peer: &PeerInfo) -> Result {
+    async fn dispatch(&self, request: Request<Incoming>, peer: &Peer) -> Result {
         let (head, body) = request.into_parts();
         let path = head.uri.path().strip_prefix("/api/").ok_or_else(|| {
             let reason = "this port has no web UI, only the management API under /api/";
             ApiError::new(StatusCode::NOT_FOUND, reason)
         })?;
-        let call = self.authenticate(&head, peer).await?;
+        let call = self.authenticate(&head, &peer.info).await?;
         let decoded = path.strip_suffix('/').unwrap_or(path).split('/').map(|part| {
             percent_decode_str(part)
                 .decode_utf8()
@@ -61,8 +67,8 @@ impl Gateway {
         let _reservation = self.broker.memory().reserve(RESPONSE_BYTES, Purpose::Read).await?;
         match head.method.as_str() {
             "GET" | "HEAD" => {
-                let response = Box::pin(routes::get(&call, &path)).await?;
-                Box::pin(listing::apply_query(response, &call.query)).await.map(ApiResponse::Json)
+                let path: Vec<String> = path.iter().map(|part| (*part).to_owned()).collect();
+                Box::pin(get(call, path, peer.clone())).await
             }
             "PUT" => Box::pin(routes::put(&call, &path, &body)).await,
             "POST" => Box::pin(routes::post(&call, &path, &body)).await,
@@ -103,6 +109,7 @@ impl Gateway {
         let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
         let call = RequestContext {
             broker: self.broker.clone(),
+            hosts: self.hosts.clone(),
             session: self.broker.session(self.listener.clone(), client),
             ports: Arc::clone(&self.ports),
             query: query.into_owned().collect(),
@@ -152,20 +159,20 @@ impl Gateway {
         Ok((Value::Object(fields), share))
     }
 
-    fn response(&self, result: Result) -> Response<Bytes> {
-        let (status, text) = match &result {
-            Ok(ApiResponse::Json(value)) => (StatusCode::OK, value.to_string()),
+    fn response(&self, result: Result, peer: &Peer) -> Response<Bytes> {
+        let json = |value: &Value| evictable(value.to_string().into(), &self.broker.memory(), peer);
+        let (status, body) = match &result {
+            Ok(ApiResponse::Json(value)) => (StatusCode::OK, json(value)),
+            Ok(ApiResponse::Chunks(first, _)) => (StatusCode::OK, first.clone()),
             Ok(ApiResponse::Created | ApiResponse::CreatedAt(_)) => {
-                (StatusCode::CREATED, String::new())
+                (StatusCode::CREATED, Bytes::new())
             }
-            Ok(ApiResponse::Unhealthy(value)) => {
-                (StatusCode::SERVICE_UNAVAILABLE, value.to_string())
-            }
-            Ok(ApiResponse::NoContent) => (StatusCode::NO_CONTENT, String::new()),
-            Err(failure) => (failure.status, failure.json().to_string()),
+            Ok(ApiResponse::Unhealthy(value)) => (StatusCode::SERVICE_UNAVAILABLE, json(value)),
+            Ok(ApiResponse::NoContent) => (StatusCode::NO_CONTENT, Bytes::new()),
+            Err(failure) => (failure.status, json(&failure.json())),
         };
-        let has_body = !text.is_empty();
-        let mut response = Response::new(counted(text.into_bytes(), &self.broker.memory()));
+        let has_body = !body.is_empty();
+        let mut response = Response::new(body);
         *response.status_mut() = status;
         let headers = response.headers_mut();
         let mut set = |name, value| headers.insert(name, HeaderValue::from_static(value));
@@ -179,7 +186,36 @@ impl Gateway {
         }
         if let Ok(ApiResponse::CreatedAt(path)) = result {
             headers.insert(header::LOCATION, path.try_into().expect("the path is percent-encoded"));
+        } else if let Ok(ApiResponse::Chunks(_, Some(rest))) = result {
+            response.extensions_mut().insert(rest);
         }
         response
     }
+}
+
+/// Runs a `GET` up to its first chunk. The rest runs while the client reads, without the request's
+/// permit, so that a slow client delays no other.
+async fn get(call: RequestContext, path: Vec<String>, peer: Peer) -> Result {
+    let (sender, receiver) = mpsc::channel::<Bytes>(1);
+    let producer = async move {
+        let path: Vec<&str> = path.iter().map(String::as_str).collect();
+        let memory = call.broker.memory();
+        let mut out = Output { buffer: String::new(), chunks: sender, memory, peer };
+        Box::pin(routes::get(&call, &path, &mut out)).await?;
+        out.flush().await
+    };
+    let mut chunks = merge(producer.boxed(), receiver);
+    let first = chunks.next().await.expect("the producer sends a chunk or fails")?;
+    let rest = chunks.map(|chunk| chunk.map_err(|error| io::Error::other(error.reason))).boxed();
+    let rest = (first.len() >= CHUNK_BYTES).then(|| Continuation(Arc::new(Mutex::new(rest))));
+    Ok(ApiResponse::Chunks(first, rest))
+}
+
+/// Runs `producer`, and returns its chunks and its failure, if any.
+fn merge(
+    producer: BoxFuture<'static, Result<()>>,
+    mut receiver: mpsc::Receiver<Bytes>,
+) -> BoxStream<'static, Result<Bytes>> {
+    let failure = producer.into_stream().filter_map(|done| future::ready(done.err().map(Err)));
+    stream::select(stream::poll_fn(move |cx| receiver.poll_recv(cx)).map(Ok), failure).boxed()
 }

@@ -1,10 +1,11 @@
 //! Exchange endpoints.
 
-use kontiki_amqp::topology::{DeclareExchange, Policies, VirtualHost};
+use kontiki_amqp::topology::{AmqpError, DeclareExchange, Policies, VirtualHost};
 use serde_json::{Value, json};
 
 use crate::call::RequestContext;
 use crate::fields::{self, merged};
+use crate::listing::Listing;
 use crate::response::{ApiResponse, Result};
 
 /// Maps an exchange name in a URL path to its AMQP name: `amq.default` is the default exchange.
@@ -12,16 +13,31 @@ pub(crate) fn name(in_path: &str) -> &str {
     if in_path == "amq.default" { "" } else { in_path }
 }
 
-pub(crate) async fn list(call: &RequestContext, host: Option<&str>) -> Result<Vec<Value>> {
-    let mut all = Vec::new();
+pub(crate) async fn list(
+    call: &RequestContext,
+    host: Option<&str>,
+    mut list: Listing<'_>,
+) -> Result<()> {
     for host in call.readable_hosts(host)? {
         let policies = host.policies();
-        for exchange in host.exchanges()? {
-            policies.yield_if_slow().await;
-            all.push(to_json(&host, &exchange, &policies));
+        for name in host.exchange_names()? {
+            if list.admits(&name).await?
+                && let Some(exchange) = find(&host, &name)?
+            {
+                policies.yield_if_slow().await;
+                list.push(to_json(&host, &exchange, &policies)).await?;
+            }
         }
     }
-    Ok(all)
+    list.finish().await
+}
+
+/// Looks up a listed exchange, which may have been deleted since.
+pub(crate) fn find(host: &VirtualHost, name: &str) -> Result<Option<DeclareExchange>> {
+    match host.exchange(name) {
+        Err(error) if error.code == AmqpError::NOT_FOUND => Ok(None),
+        found => Ok(Some(found?)),
+    }
 }
 
 pub(crate) fn get(host: &VirtualHost, exchange: &str) -> Result<Value> {

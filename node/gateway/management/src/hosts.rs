@@ -9,52 +9,63 @@ use serde_json::{Value, json};
 use crate::call::RequestContext;
 use crate::clients::node_name;
 use crate::fields::{self, merged};
+use crate::listing::Listing;
 use crate::response::{ApiError, Result};
 use crate::statistics::Statistics;
 use crate::{parameters, queues};
 
 const QUEUE_TYPE: &str = "default_queue_type";
+const TRACING: &str = "tracing";
 pub(crate) const PROTECTED: &str = "protected_from_deletion";
 
-pub(crate) async fn list(call: &RequestContext, name: Option<&str>) -> Result<Vec<Value>> {
-    let (hosts, mut all) = (call.readable_hosts(name)?, Vec::new());
-    let statistics = Statistics::new(call, hosts.len());
+pub(crate) async fn list(call: &RequestContext, mut list: Listing<'_>) -> Result<()> {
+    let hosts = call.readable_hosts(None)?;
+    for host in &hosts {
+        if list.admits(host.name()).await? {
+            list.push(get(call, host, hosts.len()).await?).await?;
+        }
+    }
+    list.finish().await
+}
+
+/// Describes a virtual host, as one of `objects` in a response.
+pub(crate) async fn get(
+    call: &RequestContext,
+    host: &VirtualHost,
+    objects: usize,
+) -> Result<Value> {
+    let (_, trends) = queues::trends(host).await?;
+    let (statistics, trends) = (Statistics::new(call, objects), Vec::from_iter(&trends));
     let cluster = call.broker.overview();
     let nodes = cluster.nodes.iter().filter(|node| !node.is_removed());
     let states: Value = nodes
         .map(|it| (node_name(it.node.0), if it.reachable { "running" } else { "nodedown" }))
         .collect();
-    for host in hosts {
-        let queues = queues::statuses(&host).await?;
-        let trends = queues::trends(&queues);
-        let more = json!({
-            "tracing": false, "cluster_state": states,
-            "message_stats": statistics.message_stats(&trends),
-        });
-        all.push(merged(merged(definition(&host), more), statistics.lengths(&trends)));
-    }
-    Ok(all)
+    let more = json!({
+        TRACING: false, "cluster_state": states, "message_stats": statistics.message_stats(&trends),
+    });
+    Ok(merged(merged(more, definition(host)), statistics.lengths(&trends)))
 }
 
 pub(crate) fn definition(host: &VirtualHost) -> Value {
     let row = host.session().parameter(&ParameterKey::new(Component::Host, host.name(), ""));
-    let metadata = stored(row.as_deref());
-    merged(json!({ "name": host.name(), "metadata": metadata }), metadata)
+    let all = merged(defaults(), row.as_deref().map(parameters::document).unwrap_or_default());
+    let mut metadata = all.as_object().cloned().unwrap_or_default();
+    metadata.remove(TRACING);
+    merged(json!({ "name": host.name(), "metadata": metadata }), all)
 }
 
-/// Returns a virtual host's metadata after an update. Fields that the request omits keep their
-/// values.
+/// Returns a virtual host's metadata after an update. As in RabbitMQ, fields that the request omits
+/// are reset, except for the flags.
 pub(crate) fn metadata(before: Option<&Parameter>, body: &Value) -> Result<Value> {
     let body = &merged(body.clone(), body["metadata"].clone());
-    let mut metadata = stored(before);
-    if !body["description"].is_null() {
-        metadata["description"] = fields::text(body, "description")?.into();
-    }
-    if !body["tags"].is_null() {
-        metadata["tags"] = fields::tags(body)?.into();
-    }
-    if !body[PROTECTED].is_null() {
-        metadata[PROTECTED] = fields::flag(body, PROTECTED, false)?.into();
+    let mut metadata = merged(before.map_or_else(defaults, parameters::document), defaults());
+    metadata["description"] = fields::text_or(body, "description", "")?.into();
+    metadata["tags"] = fields::tags(body)?.into();
+    for name in [PROTECTED, TRACING] {
+        if !body[name].is_null() {
+            metadata[name] = fields::flag(body, name, false)?.into();
+        }
     }
     let kind = fields::text_or(body, QUEUE_TYPE, "")?;
     if !["", "undefined"].contains(&kind) {
@@ -80,7 +91,6 @@ pub(crate) fn check_deletable(host: &VirtualHost) -> Result<()> {
     Err(ApiError::new(StatusCode::PRECONDITION_FAILED, reason))
 }
 
-fn stored(row: Option<&Parameter>) -> Value {
-    let defaults = json!({ "description": "", "tags": [], QUEUE_TYPE: "classic" });
-    merged(defaults, row.map(parameters::document).unwrap_or_default())
+fn defaults() -> Value {
+    json!({ "description": "", "tags": [], QUEUE_TYPE: "classic" })
 }

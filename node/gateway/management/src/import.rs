@@ -20,7 +20,7 @@ const CLUSTER_LISTS: [(&str, usize); 5] = [
     ("vhosts", 32),
     ("users", 4),
     ("permissions", 32),
-    ("topic_permissions", 1),
+    ("topic_permissions", 32),
     ("global_parameters", 32),
 ];
 const VHOST_LISTS: [(&str, usize); 5] =
@@ -129,7 +129,10 @@ async fn add(call: &RequestContext, only: Option<&str>, list: &str, item: &Value
         "permissions" => {
             parameters::put(call, Component::Permission, host()?, text(item, "user")?, item).await
         }
-        "topic_permissions" => Ok(ApiResponse::NoContent),
+        "topic_permissions" => {
+            let host = fields::text_or(item, "vhost", "/")?;
+            user_limits::put_topic_permission(call, host, text(item, "user")?, item).await
+        }
         "global_parameters" if name()? == "internal_cluster_id" => Ok(ApiResponse::NoContent),
         "global_parameters" => parameters::put(call, Component::Global, "/", name()?, item).await,
         "parameters" => {

@@ -5,7 +5,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `connection`, `multipart`, `routes` | HTTP handling and authentication; uploads; routing |
-//! | `call`, `fields`, `response`, `listing` | request context, body fields, responses, lists |
+//! | `call`, `fields`, `response` | request context, body fields, responses |
+//! | `listing`, `output` | pages of lists; sending them in chunks |
 //! | `cluster`, `nodes`, `features`, `health`, `ports` | overview, nodes, flags, health checks |
 //! | `hosts`, `users`, `parameters` | virtual hosts, users, permissions, policies, limits |
 //! | `queues`, `exchanges`, `bindings` | topology endpoints |
@@ -36,6 +37,7 @@ mod messages;
 mod multipart;
 mod nodes;
 pub mod options;
+mod output;
 mod parameters;
 mod ports;
 mod properties;
@@ -53,6 +55,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_amqp::Registry;
+use kontiki_amqp::topology::Hosts;
 use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_gateway::accept::Acceptor;
 use kontiki_gateway::http::Limits;
@@ -64,6 +67,7 @@ pub use self::ports::Port;
 /// State shared by all connections of a listener.
 struct Gateway {
     broker: Broker,
+    hosts: Hosts,
     listener: Listener,
     options: Options,
     ports: Arc<[Port]>,
@@ -81,11 +85,18 @@ pub async fn serve(
     ports: Arc<[Port]>,
     stop: watch::Receiver<bool>,
 ) {
+    let hosts = registry.hosts.clone();
     clients::register_handler(&broker, registry);
     let listener = Listener { protocol: Protocol::Amqp, name: listener.map(Arc::from) };
     let request_permits = Semaphore::new(options.requests_max);
-    let gateway =
-        Arc::new(Gateway { broker, listener, options: options.clone(), ports, request_permits });
+    let gateway = Arc::new(Gateway {
+        broker,
+        hosts,
+        listener,
+        options: options.clone(),
+        ports,
+        request_permits,
+    });
     let limits = Limits {
         header_bytes_max: 32 << 10,
         header_timeout: Some(Duration::from_millis(options.read_timeout_ms)),

@@ -17,6 +17,21 @@ const PLUGINS: [&str; 4] = [
     "rabbitmq_random_exchange",
 ];
 
+/// The parts of an Erlang node's memory. Tools require all of them.
+const MEMORY_PARTS: &str = "allocated_unused atom binary code connection_channels connection_other \
+    connection_readers connection_writers metadata_store metadata_store_ets metrics mgmt_db mnesia \
+    msg_index other_ets other_proc other_system plugins queue_procs quorum_ets quorum_queue_procs \
+    quorum_queue_dlx_procs reserved_unallocated stream_queue_coordinator_procs stream_queue_procs \
+    stream_queue_replica_reader_procs";
+
+/// Returns the memory breakdown of a row of [`list`]. Only its total is known.
+pub(crate) fn memory(node: &Value) -> Value {
+    let used = node["mem_used"].as_u64().unwrap_or(0);
+    let total = json!({ "rss": used, "allocated": used, "erlang": used });
+    let parts: Value = MEMORY_PARTS.split(' ').map(|name| (name, 0)).collect();
+    json!({ "memory": merged(parts, json!({ "strategy": "rss", "total": total })) })
+}
+
 pub(crate) async fn list(call: &RequestContext) -> Result<Vec<Value>> {
     call.require_tag(Tag::Monitoring)?;
     let processes = clients::list(call, RowKind::Process, &[]).await;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_amqp::topology::Policy;
-use kontiki_broker::{Component, Parameter, ParameterKey};
+use kontiki_broker::{Component, FeatureLevel, Parameter, ParameterKey};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
@@ -23,6 +23,7 @@ fn to_json(call: &RequestContext, row: &Parameter) -> Value {
     let ParameterKey { component, host, name } = &row.key;
     match component {
         Component::Permission => merged(document(row), json!({ "vhost": host, "user": name })),
+        Component::TopicPermission => merged(document(row), json!({ "vhost": host })),
         Component::Global => json!({ "name": name, "value": document(row) }),
         Component::Policy => {
             let mut policy = document(row);
@@ -35,12 +36,13 @@ fn to_json(call: &RequestContext, row: &Parameter) -> Value {
         | Component::OperatorPolicy
         | Component::Limit
         | Component::Stream
+        | Component::User
         | Component::Owner => merged(document(row), json!({ "vhost": host, "name": name })),
     }
 }
 
 fn check_read(call: &RequestContext, component: Component, host: Option<&str>) -> Result<()> {
-    if matches!(component, Component::Permission | Component::Global) {
+    if matches!(component, Component::Permission | Component::TopicPermission | Component::Global) {
         call.require_tag(Tag::Administrator)?;
     }
     call.require_current()?;
@@ -53,7 +55,11 @@ pub(crate) fn list(
     host: Option<&str>,
 ) -> Result<Vec<Value>> {
     check_read(call, component, host)?;
-    Ok(call.session.parameters(component, host).iter().map(|row| to_json(call, row)).collect())
+    let rows = call.session.parameters(component, host);
+    let mut all = Vec::from_iter(rows.iter().map(|row| to_json(call, row)));
+    // As in RabbitMQ, policies are in ascending order of priority.
+    all.sort_by_key(|one| one["priority"].as_i64());
+    Ok(all)
 }
 
 pub(crate) fn get(
@@ -114,6 +120,7 @@ pub(crate) async fn put_runtime(
     if component == Component::OperatorPolicy {
         return put(call, component, host, name, &value.into()).await;
     }
+    let existed = !call.session.parameters(component, Some(host)).is_empty();
     for (name, limit) in &value {
         put(call, component, host, name, &json!({ "value": limit })).await?;
     }
@@ -122,7 +129,7 @@ pub(crate) async fn put_runtime(
             call.session.clear_parameter(ParameterKey::new(component, host, name)).await?;
         }
     }
-    Ok(ApiResponse::NoContent)
+    Ok(ApiResponse::put(existed))
 }
 
 pub(crate) async fn put(
@@ -153,7 +160,9 @@ pub(crate) async fn put(
             )));
         }
         Component::Global => body["value"].clone(),
-        Component::Stream | Component::Owner => return Err(ApiError::not_found()),
+        Component::Stream | Component::Owner | Component::TopicPermission | Component::User => {
+            return Err(ApiError::not_found());
+        }
     };
     call.session.set_parameter(Parameter { key, value: value.to_string() }).await?;
     apply(call, component, host).await?;
@@ -176,6 +185,35 @@ pub(crate) async fn delete(
     }
     call.session.clear_parameter(ParameterKey::new(component, host, name)).await?;
     apply(call, component, host).await
+}
+
+/// Returns the fields of a user that are stored only to be read back; null if there are none.
+pub(crate) fn user_fields(call: &RequestContext, user: &str) -> Value {
+    let row = call.session.parameter(&ParameterKey::new(Component::User, "/", user));
+    row.as_deref().map(document).unwrap_or_default()
+}
+
+/// Sets one of the [`user_fields`].
+pub(crate) async fn set_user_field(
+    call: &RequestContext,
+    user: &str,
+    name: &str,
+    value: Value,
+) -> Result<()> {
+    let mut all = user_fields(call, user);
+    if all[name] != value {
+        all[name] = value;
+        store(call, ParameterKey::new(Component::User, "/", user), &all).await?;
+    }
+    Ok(())
+}
+
+/// Stores a parameter that has no effect, once all nodes can decode it.
+pub(crate) async fn store(call: &RequestContext, key: ParameterKey, value: &Value) -> Result<()> {
+    if call.session.has_feature_level(FeatureLevel::RABBITMQ_RESOURCES) {
+        call.session.set_parameter(Parameter { key, value: value.to_string() }).await?;
+    }
+    Ok(())
 }
 
 /// Parses and validates a policy.

@@ -2,16 +2,19 @@
 
 use std::fmt::Display;
 
+use bytes::Bytes;
 use http::StatusCode;
 use kontiki_amqp::topology::AmqpError;
 use kontiki_broker::Error;
+use kontiki_gateway::http::Continuation;
 use serde_json::{Value, json};
 
 pub(crate) type Result<T = ApiResponse> = std::result::Result<T, ApiError>;
 
-#[derive(Debug)]
 pub(crate) enum ApiResponse {
     Json(Value),
+    /// 200, with the first chunk of JSON and any further ones.
+    Chunks(Bytes, Option<Continuation>),
     Created,
     /// 201, with the path of the new resource.
     CreatedAt(String),

@@ -1,20 +1,61 @@
 //! Routes under `/api/`, by HTTP method. Health check routes are in `health`.
 
-use kontiki_broker::Component::{Global, Host, Limit, OperatorPolicy, Permission, Policy};
+use kontiki_amqp::topology::Destination;
+use kontiki_broker::Component::{
+    Global, Host, Limit, OperatorPolicy, Permission, Policy, TopicPermission,
+};
 use kontiki_broker::access::rabbitmq_hash;
 use serde_json::{Value, json};
 
 use crate::bindings::BindingEndpoints;
 use crate::call::{RequestContext, Tag};
 use crate::clients::RowKind::{Channels, Connections};
+use crate::listing::{self, Listing};
+use crate::output::Output;
 use crate::response::{ApiError, ApiResponse, Result};
 use crate::{
     bindings, clients, cluster, exchanges, export, features, fields, health, hosts, import,
     messages, nodes, parameters, queues, user_limits, users,
 };
 
-pub(crate) async fn get(call: &RequestContext, path: &[&str]) -> Result<Value> {
-    let second = path.get(1).copied();
+/// Writes the response to a `GET`. Lists that can be long are written row by row.
+pub(crate) async fn get(call: &RequestContext, path: &[&str], out: &mut Output) -> Result<()> {
+    let (query, second) = (&call.query, path.get(1).copied());
+    let (source, destination) = match *path {
+        ["definitions" | "all-configuration"] | ["definitions", _] => {
+            return export::export(call, second, out).await;
+        }
+        ["vhosts"] => return hosts::list(call, Listing::new(query, out)?).await,
+        ["queues"] | ["queues", _] => {
+            let host = second.filter(|name| *name != "detailed");
+            return queues::list(call, host, Listing::new(query, out)?).await;
+        }
+        ["exchanges"] | ["exchanges", _] => {
+            return exchanges::list(call, second, Listing::new(query, out)?).await;
+        }
+        ["bindings"] | ["bindings", _] => (None, None),
+        ["bindings", _, "e", from, kind, to] => {
+            let BindingEndpoints { source, destination } = BindingEndpoints::new(from, kind, to)?;
+            (Some(source), Some(destination))
+        }
+        ["queues", host, name, "bindings"] => {
+            (None, Some(Destination::Queue(call.readable_host(host)?.inspect_queue(name)?.name)))
+        }
+        ["exchanges", host, name, "bindings", end @ ("source" | "destination")] => {
+            let name = call.readable_host(host)?.exchange(exchanges::name(name))?.name;
+            if end == "source" {
+                (Some(name), None)
+            } else {
+                (None, Some(Destination::Exchange(name)))
+            }
+        }
+        _ => return listing::write(Box::pin(get_value(call, path)).await?, query, out).await,
+    };
+    let (hosts, list) = (call.readable_hosts(second)?, Listing::new(query, out)?);
+    bindings::list(&hosts, source.as_deref(), destination.as_ref(), list).await
+}
+
+async fn get_value(call: &RequestContext, path: &[&str]) -> Result<Value> {
     let list = match *path {
         ["overview"] => return cluster::overview(call).await,
         ["cluster-name"] => return Ok(json!({ "name": cluster::name(call)? })),
@@ -22,30 +63,14 @@ pub(crate) async fn get(call: &RequestContext, path: &[&str]) -> Result<Value> {
         ["whoami"] => return Ok(users::whoami(call)),
         ["auth", "hash_password", text] => return Ok(json!({ "ok": rabbitmq_hash(text) })),
         ["aliveness-test", host] => return health::aliveness(&call.host(host)?).await,
-        ["definitions" | "all-configuration"] | ["definitions", _] => {
-            return export::export(call, second);
-        }
         ["nodes"] => nodes::list(call).await?,
         ["nodes", name] => return find_by_name(nodes::list(call).await?, name),
         ["nodes", name, "memory"] => {
-            find_by_name(nodes::list(call).await?, name)?;
-            return Ok(json!({ "memory": "not_available" }));
+            return Ok(nodes::memory(&find_by_name(nodes::list(call).await?, name)?));
         }
-        ["vhosts"] => hosts::list(call, None).await?,
-        ["vhosts", host] => return find_by_name(hosts::list(call, second).await?, host),
-        ["queues"] | ["queues", "detailed"] => queues::list(call, None).await?,
-        ["queues", _] => queues::list(call, second).await?,
+        ["vhosts", host] => return hosts::get(call, &call.readable_host(host)?, 1).await,
         ["queues", host, name] => return queues::get(call, host, name).await,
-        ["queues", host, name, "bindings"] => bindings::of_queue(&call.readable_host(host)?, name)?,
-        ["exchanges"] | ["exchanges", _] => exchanges::list(call, second).await?,
         ["exchanges", host, name] => return exchanges::get(&call.readable_host(host)?, name),
-        ["exchanges", host, name, "bindings", end @ ("source" | "destination")] => {
-            bindings::of_exchange(&call.readable_host(host)?, name, end == "source")?
-        }
-        ["bindings"] | ["bindings", _] => bindings::list(call, second)?,
-        ["bindings", host, "e", from, kind, to] => {
-            BindingEndpoints::new(from, kind, to)?.list(&call.readable_host(host)?)?
-        }
         ["bindings", host, "e", from, kind, to, key] => {
             return BindingEndpoints::new(from, kind, to)?.get(&call.readable_host(host)?, key);
         }
@@ -80,10 +105,15 @@ fn get_setting(call: &RequestContext, path: &[&str]) -> Result<Value> {
         ["users"] => users::list(call)?,
         ["users", "without-permissions"] => users::without_permissions(call)?,
         ["users", name] => return users::get(call, name),
-        ["users", name, "permissions"] => {
+        ["users", name, kind @ ("permissions" | "topic-permissions")] => {
             users::get(call, name)?;
-            filter_by(parameters::list(call, Permission, None)?, "user", name)
+            let component = if kind == "permissions" { Permission } else { TopicPermission };
+            filter_by(parameters::list(call, component, None)?, "user", name)
         }
+        ["topic-permissions"] | ["vhosts", _, "topic-permissions"] => {
+            parameters::list(call, TopicPermission, second)?
+        }
+        ["topic-permissions", host, user] => user_limits::topic_permissions(call, host, user)?,
         ["permissions"] | ["vhosts", _, "permissions"] => {
             parameters::list(call, Permission, second)?
         }
@@ -110,10 +140,7 @@ fn get_setting(call: &RequestContext, path: &[&str]) -> Result<Value> {
         ["user-limits"] | ["user-limits", _] => user_limits::list(call, second)?,
         ["feature-flags"] => features::list(),
         // Unsupported features that tools query anyway: return empty lists.
-        ["topic-permissions" | "extensions"]
-        | ["users" | "vhosts", _, "topic-permissions"]
-        | ["deprecated-features", ..]
-        | ["auth", "attempts", ..] => Vec::new(),
+        ["extensions"] | ["deprecated-features", ..] | ["auth", "attempts", ..] => Vec::new(),
         ["stream", "connections" | "publishers" | "consumers", ..] if path.len() <= 3 => Vec::new(),
         _ => return Err(ApiError::not_found()),
     };
@@ -131,8 +158,8 @@ pub(crate) async fn put(call: &RequestContext, path: &[&str], body: &Value) -> R
         ["feature-flags", name, "enable"] => return features::enable(call, name),
         ["user-limits", user, limit] => return user_limits::put(call, user, limit, body).await,
         ["topic-permissions", host, user] => {
-            user_limits::check_topic_owner(call, host, user)?;
-            return user_limits::check_topic_permission(body).map(|()| ApiResponse::Created);
+            users::get(call, user)?;
+            return user_limits::put_topic_permission(call, host, user, body).await;
         }
         ["cluster-name"] => {
             let body = json!({ "value": fields::text(body, "name")? });
@@ -203,12 +230,13 @@ pub(crate) async fn delete(call: &RequestContext, path: &[&str]) -> Result<()> {
             user_limits::delete(call, user, limit).await?;
         }
         ["topic-permissions", host, user] | ["topic-permissions", host, user, _] => {
-            user_limits::check_topic_owner(call, host, user)?;
+            user_limits::delete_topic_permissions(call, host, user, path.get(3).copied()).await?;
         }
         ["vhosts", host, "deletion", "protection"] => {
             protect(call, host, false).await?;
         }
         ["parameters", "vhost-limits", host, name] => {
+            parameters::limits(call, Some(host))?.first().ok_or_else(ApiError::not_found)?;
             parameters::put_runtime(call, "vhost-limits", host, name, &Value::Null).await?;
         }
         _ => {
@@ -220,8 +248,8 @@ pub(crate) async fn delete(call: &RequestContext, path: &[&str]) -> Result<()> {
 }
 
 async fn protect(call: &RequestContext, host: &str, is_protected: bool) -> Result {
-    call.host(host)?;
-    let body = json!({ (hosts::PROTECTED): is_protected });
+    let mut body = hosts::definition(&call.host(host)?)["metadata"].take();
+    body[hosts::PROTECTED] = is_protected.into();
     Box::pin(parameters::put(call, Host, host, "", &body)).await
 }
 

@@ -2,8 +2,10 @@
 //! RabbitMQ 3.10.8 over HTTP, and `rabbitmqctl.json` from 4.2.5 with `rabbitmqctl`.
 
 mod definitions;
+mod lists;
 mod node;
 mod permissions;
+mod read_back;
 mod tools;
 mod topology;
 mod validation;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::call::{RequestContext, Tag};
 use crate::response::{ApiError, ApiResponse, Result};
-use crate::{fields, user_limits};
+use crate::{fields, parameters, user_limits};
 
 pub(crate) fn whoami(call: &RequestContext) -> Value {
     let client = call.session.client();
@@ -21,13 +21,13 @@ pub(crate) fn whoami(call: &RequestContext) -> Value {
 }
 
 pub(crate) fn list(call: &RequestContext) -> Result<Vec<Value>> {
-    Ok(all(call)?.iter().map(|user| to_json(user)).collect())
+    Ok(all(call)?.iter().map(|user| to_json(call, user)).collect())
 }
 
 /// Lists the users for an export. It has no passwords, so it states their origins.
 pub(crate) fn definitions(call: &RequestContext) -> Result<Vec<Value>> {
     let definition = |user: &Arc<User>| {
-        let mut json = to_json(user);
+        let mut json = to_json(call, user);
         json["origin"] = user.origin.map(Origin::name).into();
         json
     };
@@ -38,7 +38,7 @@ pub(crate) fn without_permissions(call: &RequestContext) -> Result<Vec<Value>> {
     let (users, rows) = (all(call)?, call.session.parameters(Component::Permission, None));
     let permitted: BTreeSet<&str> = rows.iter().map(|row| &*row.key.name).collect();
     let others = users.iter().filter(|user| !permitted.contains(user.name.as_str()));
-    Ok(others.map(|user| to_json(user)).collect())
+    Ok(others.map(|user| to_json(call, user)).collect())
 }
 
 /// Deletes the users that the field `users` lists, and skips those that do not exist.
@@ -56,7 +56,7 @@ pub(crate) async fn bulk_delete(call: &RequestContext, body: &Value) -> Result {
 }
 
 pub(crate) fn get(call: &RequestContext, name: &str) -> Result<Value> {
-    find(call, name)?.map(|user| to_json(&user)).ok_or_else(ApiError::not_found)
+    find(call, name)?.map(|user| to_json(call, &user)).ok_or_else(ApiError::not_found)
 }
 
 pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Result {
@@ -86,6 +86,7 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
             "a password cannot be removed: set a new one, or delete the user",
         ));
     }
+    let user = name;
     let (name, roles, session) = (name.to_owned(), fields::tags(body)?, &call.session);
     for role in &roles {
         if let Err(error) = session.create_role(role.clone()).await
@@ -119,7 +120,17 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
     if existing.is_some() || change.roles.is_some() {
         session.alter_user(change).await?;
     }
+    keep_tag_order(call, user, body).await?;
     Ok(ApiResponse::put(existing.is_some()))
+}
+
+/// Stores the tags as they were written, if they differ from the user's roles, which are sorted.
+async fn keep_tag_order(call: &RequestContext, user: &str, body: &Value) -> Result<()> {
+    if body["tags"].is_null() {
+        return Ok(());
+    }
+    let tags = Some(fields::tags(body)?).filter(|tags| !tags.is_sorted_by(|a, b| a < b));
+    parameters::set_user_field(call, user, "tags", json!(tags)).await
 }
 
 pub(crate) fn check_hash(hash: &str) -> Result<()> {
@@ -148,10 +159,14 @@ pub(crate) fn all(call: &RequestContext) -> Result<Vec<Arc<User>>> {
     }
 }
 
-fn to_json(user: &User) -> Value {
+fn to_json(call: &RequestContext, user: &User) -> Value {
+    let written = fields::tags(&parameters::user_fields(call, &user.name)).unwrap_or_default();
+    // Another API may have changed the roles since.
+    let is_current = BTreeSet::from_iter(&written) == BTreeSet::from_iter(&user.roles);
+    let tags = if is_current { &written } else { &user.roles };
     json!({
-        "name": user.name, "tags": user.roles,
-        "limits": user_limits::of(user).unwrap_or_else(|| json!({})),
+        "name": user.name, "tags": tags,
+        "limits": user_limits::of(call, user).unwrap_or_else(|| json!({})),
         "password_hash": "", "hashing_algorithm": "rabbit_password_hashing_sha256",
     })
 }

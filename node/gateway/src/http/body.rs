@@ -1,11 +1,15 @@
 //! Request and response bodies, counted against the node's memory budget.
 
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::BodyExt as _;
-use hyper::body::Body;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use http::Response;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::{Body, Frame};
 use kontiki_broker::memory::{Memory, Purpose, Share, UnreadResponse};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -80,10 +84,21 @@ pub async fn read_body<B: Body<Data = Bytes> + Unpin>(
     tokio::time::timeout(limits.timeout, collect).await.unwrap_or(Err(BodyError::Timeout))
 }
 
-/// Returns a response body that counts against `memory` until it is written.
-#[must_use]
-pub fn counted(bytes: Vec<u8>, memory: &Arc<Memory>) -> Bytes {
-    Bytes::from_owner(Counted { _reservation: memory.force_reserve(bytes.len()), bytes })
+/// An extension of a response: the rest of its body, which is produced while the client reads. An
+/// error closes the connection, so that the client cannot mistake the body for complete.
+#[derive(Clone)]
+pub struct Continuation(pub Arc<Mutex<BoxStream<'static, io::Result<Bytes>>>>);
+
+/// Appends a response's [`Continuation`] to its body.
+pub(super) fn complete(mut response: Response<Bytes>) -> Response<UnsyncBoxBody<Bytes, io::Error>> {
+    let Some(Continuation(rest)) = response.extensions_mut().remove() else {
+        return response.map(|body| Full::new(body).map_err(io::Error::other).boxed_unsync());
+    };
+    let rest = stream::poll_fn(move |cx| rest.lock().expect("never shared").poll_next_unpin(cx));
+    response.map(|first| {
+        let frames = stream::iter([Ok(first)]).chain(rest).map(|chunk| chunk.map(Frame::data));
+        StreamBody::new(frames).boxed_unsync()
+    })
 }
 
 /// Returns a response body that counts against `memory`, unless it fits into the socket buffer. If

@@ -43,6 +43,11 @@ pub fn local(native: &str) -> &str {
     split(native).1
 }
 
+/// Whether `name` is the broker-internal name of a queue or exchange in `host`.
+pub fn contains(host: &str, name: &str) -> bool {
+    native(host, local(name)) == name
+}
+
 /// If `native` is the broker-internal name of a virtual host's default exchange, returns that
 /// virtual host.
 pub fn of_default_exchange(native: &str) -> Option<Cow<'_, str>> {

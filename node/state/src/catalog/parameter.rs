@@ -48,6 +48,15 @@ pub enum Component {
     /// host `/`, and requires [`OWNED_DEFINITIONS`](super::FeatureLevel::OWNED_DEFINITIONS).
     #[n(7)]
     Owner = 7,
+    /// A RabbitMQ topic permission that restricts nothing. The key's `name` is `EXCHANGE:USER`,
+    /// with colons escaped in the exchange. Deleted with the user. This and the next one require
+    /// [`RABBITMQ_RESOURCES`](super::FeatureLevel::RABBITMQ_RESOURCES).
+    #[n(8)]
+    TopicPermission = 8,
+    /// Fields of a user that only RabbitMQ's management API shows. They are stored under the
+    /// virtual host `/`, and deleted with the user.
+    #[n(9)]
+    User = 9,
 }
 
 /// Identifies a stored JSON document, such as a virtual host's policy.
@@ -68,6 +77,14 @@ impl ParameterKey {
     /// Creates a key from its parts.
     pub fn new(component: Component, host: &str, name: &str) -> Self {
         Self { component, host: host.to_owned(), name: name.to_owned() }
+    }
+
+    /// Returns the user with whom the parameter is deleted, if any.
+    pub fn user(&self) -> Option<&str> {
+        if self.component == Component::TopicPermission {
+            return self.name.split_once(':').map(|(_, user)| user);
+        }
+        matches!(self.component, Component::Permission | Component::User).then_some(&*self.name)
     }
 
     /// Returns the key that marks a topic as a stream.

@@ -10,6 +10,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use super::exchange::{Binding, BindingId, Destination, Exchange, Route};
+use crate::catalog::host;
 use crate::catalog::sns::dead_letter_queue;
 use crate::rejection::{ExchangeRejection, Rejection};
 
@@ -67,8 +68,8 @@ pub struct Routes {
     bindings: BTreeMap<BindingId, Arc<Binding>>,
     by_route: BTreeSet<ByRoute>,
     incoming: BTreeMap<Destination, BTreeSet<BindingId>>,
-    /// The number of bindings of each exchange that has any.
-    outgoing: BTreeMap<String, u64>,
+    /// The bindings of each exchange that has any, and those of them that AMQP cannot express.
+    outgoing: BTreeMap<String, (BTreeSet<BindingId>, BTreeSet<BindingId>)>,
     /// Suspended bindings (their queue was deleted) that can be reactivated because a queue of that
     /// name exists again. Keyed by source exchange.
     resumable: BTreeSet<(String, BindingId)>,
@@ -110,7 +111,17 @@ impl Routes {
 
     /// Returns the number of bindings of the exchange `source`.
     pub fn count_from(&self, source: &str) -> u64 {
-        self.outgoing.get(source).copied().unwrap_or(0)
+        self.outgoing.get(source).map_or(0, |(all, _)| all.len() as u64)
+    }
+
+    /// Returns the names in a virtual host of its exchanges that have bindings, in order. Each has
+    /// its number of bindings without a filter or NATS pattern that stay in the virtual host.
+    pub fn amqp_counts(&self, host: &str) -> Vec<(String, usize)> {
+        let prefix = if host == host::DEFAULT { String::new() } else { host::prefix(host) };
+        let own = self.outgoing.range(prefix.clone()..).take_while(|it| it.0.starts_with(&prefix));
+        let own = own.filter(|(name, _)| host::contains(host, name));
+        own.map(|(name, (all, other))| (host::local(name).to_owned(), all.len() - other.len()))
+            .collect()
     }
 
     /// Returns the number of bindings that are [kept](Destination::Suspended) although their queue
@@ -137,6 +148,17 @@ impl Routes {
     /// Returns the bindings of the exchange `source`.
     pub fn bindings_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
         self.bindings_starting_at(Route::first_of(source))
+    }
+
+    /// Returns the bindings of the exchange `source` with ids above `after`, in id order.
+    pub fn bindings_from_after(
+        &self,
+        source: &str,
+        after: BindingId,
+    ) -> impl Iterator<Item = &Arc<Binding>> {
+        let ids = self.outgoing.get(source).into_iter();
+        let ids = ids.flat_map(move |(ids, _)| ids.range((Excluded(after), Unbounded)));
+        ids.filter_map(|id| self.bindings.get(id))
     }
 
     /// Returns the bindings of the exchange `source`, except those whose queue was deleted.
@@ -235,7 +257,12 @@ impl Routes {
         }
     }
 
-    pub(super) fn insert_binding(&mut self, binding: Arc<Binding>, is_resumable: bool) {
+    pub(super) fn insert_binding(
+        &mut self,
+        binding: Arc<Binding>,
+        is_resumable: bool,
+        is_amqp: bool,
+    ) {
         self.suspended_count += usize::from(is_suspended(&binding));
         if is_resumable {
             self.resumable.insert((binding.route.source.clone(), binding.id));
@@ -247,7 +274,9 @@ impl Routes {
         to.insert(binding.id);
         let is_new = self.by_route.insert(ByRoute(Arc::clone(&binding)));
         assert!(is_new, "duplicate binding");
-        *self.outgoing.entry(binding.route.source.clone()).or_default() += 1;
+        let (all, other) = self.outgoing.entry(binding.route.source.clone()).or_default();
+        all.insert(binding.id);
+        other.extend((!is_amqp).then_some(binding.id));
         self.bindings.insert(binding.id, binding);
     }
 
@@ -261,9 +290,10 @@ impl Routes {
             self.dead_lettering.remove(&key);
         }
         let source = &binding.route.source;
-        let count = self.outgoing.get_mut(source).expect("every binding is counted");
-        *count -= 1;
-        if *count == 0 {
+        let (all, other) = self.outgoing.get_mut(source).expect("every binding has a source");
+        all.remove(&id);
+        other.remove(&id);
+        if all.is_empty() {
             self.outgoing.remove(source);
         }
         let destination = &binding.route.destination;

@@ -27,6 +27,7 @@ use super::routes::{Routes, RoutingChange};
 use super::schemas::Registry;
 use super::subscription::Subscription;
 use super::topic::{PartitionPlacement, Topic, collision_key};
+use crate::filter::PatternSyntax;
 use crate::rejection::Rejection;
 
 /// The catalog version and the id counters. None of them ever decreases.
@@ -216,6 +217,28 @@ impl Catalog {
         self.names.get(name).and_then(|topic| self.topics.get(topic))
     }
 
+    /// Like [`topic_named`](Self::topic_named), for the result of [`host::native`]. Also finds a
+    /// stream of `/` that has the virtual host's prefix, because no topic could have its name.
+    pub fn amqp_topic(&self, native: &str) -> Option<&Topic> {
+        self.topic_named(native).or_else(|| {
+            let topic = self.topic_named(&(host::prefix(host::DEFAULT) + native))?;
+            (topic.queue.is_none() && !native.starts_with(host::NATIVE_PREFIX)).then_some(topic)
+        })
+    }
+
+    /// Returns the queues of a virtual host whose names in it sort after `after`, in that order.
+    pub fn queues_after(&self, host: &str, after: &str) -> impl Iterator<Item = &Topic> {
+        let (prefix, is_default) = (host::prefix(host), host == host::DEFAULT);
+        // The names of `/` lie before and after those of all other virtual hosts.
+        let low = self.active_topics_after(after);
+        let low = low.take_while(move |it| is_default && it.name.as_str() < host::NATIVE_PREFIX);
+        let high = self.active_topics_after(after.max("vhost:\u{10FFFF}"));
+        let own = self.active_topics_after(&format!("{prefix}{after}"));
+        let own = own.take_while(move |it| it.name.starts_with(&prefix));
+        let all = low.chain(own).chain(high.take_while(move |_| is_default));
+        all.filter(move |it| it.queue.is_some() && host::contains(host, &it.name))
+    }
+
     /// Returns all topics, including those being deleted, in id order.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.topics.values()
@@ -306,7 +329,7 @@ impl Catalog {
     }
 
     /// Returns the active topics whose names sort after `after`, in name order, for pagination.
-    pub fn active_topics_after(&self, after: &str) -> impl Iterator<Item = &Topic> {
+    pub fn active_topics_after(&self, after: &str) -> impl Iterator<Item = &Topic> + use<'_> {
         use std::ops::Bound::{Excluded, Unbounded};
         let names = self.names.range::<str, _>((Excluded(after), Unbounded));
         names.filter_map(|(_, topic)| self.topics.get(topic))
@@ -372,7 +395,7 @@ impl Catalog {
     }
 
     /// Returns the active topics whose names differ from `name` at most in `.` and `_`.
-    pub(super) fn colliding(&self, name: &str) -> impl Iterator<Item = &Topic> {
+    pub fn colliding(&self, name: &str) -> impl Iterator<Item = &Topic> {
         let key = collision_key(name);
         let same = self.collisions.range((key.clone(), TopicId(0))..=(key, TopicId(u64::MAX)));
         same.filter_map(|(_, topic)| self.topics.get(topic))
@@ -382,7 +405,15 @@ impl Catalog {
     pub(super) fn insert_binding(&mut self, binding: Arc<Binding>) {
         let is_resumable = matches!(&binding.route.destination, Destination::Suspended(name)
             if self.names.contains_key(name));
-        self.routes.insert_binding(binding, is_resumable);
+        let destination = match &binding.route.destination {
+            Destination::Queue(topic) => self.topic(*topic).map(|topic| &topic.name),
+            Destination::Exchange(name) | Destination::Suspended(name) => Some(name),
+        };
+        let is_amqp = binding.route.syntax == PatternSyntax::Amqp
+            && binding.filter.is_none()
+            && destination
+                .is_none_or(|to| host::split(to).0 == host::split(&binding.route.source).0);
+        self.routes.insert_binding(binding, is_resumable, is_amqp);
     }
 
     /// Adds a topic to the maps and indexes.

@@ -31,16 +31,23 @@ impl VirtualHost {
     /// Returns the last failure; the other updates are still applied.
     #[boxed]
     pub async fn apply_policies(&self) -> Result<(), AmqpError> {
-        self.apply_policies_to(self.as_system().queues()?).await
+        self.apply_policies_to(self.as_system().queues()).await
     }
 
     /// Applies the policies to these queues and to all exchanges.
-    pub(super) async fn apply_policies_to(&self, queues: Vec<Queue>) -> Result<(), AmqpError> {
+    pub(super) async fn apply_policies_to(
+        &self,
+        queues: impl Iterator<Item = Result<Queue, Error>> + Send,
+    ) -> Result<(), AmqpError> {
         let host = &self.as_system();
         let policies = host.policies();
         let mut changes = Vec::new();
-        for queue in queues.into_iter().filter(Queue::is_declared) {
+        for queue in queues {
             policies.yield_if_slow().await;
+            let queue = queue?;
+            if !queue.is_declared() {
+                continue;
+            }
             let policy = policies.of_queue(&queue.name, queue.kind).definition;
             let is_outdated = !queue.declaration.limits_ready
                 && !queue.declaration.foreign

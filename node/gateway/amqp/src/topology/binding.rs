@@ -4,8 +4,8 @@ use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::exchanges::{
     Argument, BindingQuery, BindingSpec, BindingTarget, PatternSyntax,
 };
-use kontiki_broker::host::local;
-use kontiki_broker::{Kind, boxed};
+use kontiki_broker::host::{local, split};
+use kontiki_broker::{Error, Kind, boxed};
 use serde_json::Value;
 
 use super::exchange::check_not_default;
@@ -14,12 +14,12 @@ use super::tables::text;
 use super::{AmqpError, Arguments, QueueType, VirtualHost};
 
 /// The destination of a binding.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Destination {
-    /// A queue or stream, by name.
-    Queue(String),
     /// An exchange, by name.
     Exchange(String),
+    /// A queue or stream, by name.
+    Queue(String),
 }
 
 /// The fields of `queue.bind` and `exchange.bind`.
@@ -63,47 +63,38 @@ impl VirtualHost {
         }
     }
 
-    /// Lists the bindings visible to the client. Omits those that AMQP cannot express: bindings
-    /// with a filter, with a NATS pattern, or into another virtual host.
-    ///
-    /// # Errors
-    /// The node is not ready.
-    pub fn bindings(&self) -> Result<Vec<Binding>, AmqpError> {
-        self.bindings_between(None, None)
-    }
-
-    /// Lists the visible bindings, optionally only those with the given source or destination.
-    /// Other bindings are not read.
-    ///
-    /// # Errors
-    /// The node is not ready.
+    /// Lists the visible bindings with the given source or destination page by page, each page
+    /// sorted. Omits those that AMQP cannot express: bindings with a filter, with a NATS pattern,
+    /// or into another virtual host. A page fails if the node is not ready.
     pub fn bindings_between(
         &self,
         source: Option<&str>,
         destination: Option<&Destination>,
-    ) -> Result<Vec<Binding>, AmqpError> {
+    ) -> impl Iterator<Item = Result<Vec<Binding>, Error>> + Send + use<> {
         let to = destination.map(|destination| match destination {
             Destination::Exchange(name) => BindingTarget::Exchange(self.native(name)),
-            Destination::Queue(name) => {
-                let native = self.native(name);
-                let is_stream = self.system.stream_id(&native).is_some();
-                if is_stream { BindingTarget::Topic(native) } else { BindingTarget::Queue(native) }
-            }
+            Destination::Queue(name) => match self.system.stream_topic(self.name(), name) {
+                topic if self.system.stream_id(&topic).is_some() => BindingTarget::Topic(topic),
+                _ => BindingTarget::Queue(self.native(name)),
+            },
         });
         let source = source.map(|name| self.native(name));
-        let (mut all, mut query) =
-            (Vec::new(), BindingQuery { source, to, after: 0, limit: PAGE_SIZE });
-        loop {
-            let (page, more) = match self.session.list_bindings(&query) {
-                Err(error) if error.kind == Kind::NotFound => return Ok(Vec::new()),
-                listed => listed?,
+        let mut next = Some(BindingQuery { source, to, after: 0, limit: PAGE_SIZE });
+        let host = self.clone();
+        std::iter::from_fn(move || {
+            let query = next.take()?;
+            let (page, more) = match host.session.list_bindings(&query) {
+                Ok(listed) => listed,
+                Err(error) => return (error.kind != Kind::NotFound).then_some(Err(error)),
             };
-            query.after = page.last().map_or(0, |last| last.id);
-            all.extend(page.into_iter().filter_map(|listed| self.amqp_binding(listed.spec)));
-            if !more {
-                return Ok(all);
-            }
-        }
+            next = page.last().filter(|_| more).map(|it| BindingQuery { after: it.id, ..query });
+            let mut page =
+                Vec::from_iter(page.into_iter().filter_map(|it| host.amqp_binding(it.spec)));
+            page.sort_by(|a, b| {
+                (&a.source, &a.destination, &a.key).cmp(&(&b.source, &b.destination, &b.key))
+            });
+            Some(Ok(page))
+        })
     }
 
     async fn resolve_binding(
@@ -150,7 +141,7 @@ impl VirtualHost {
         if syntax != PatternSyntax::Amqp || filter.is_some() {
             return None;
         }
-        let own = |native: &str| self.contains(native).then(|| local(native).to_owned());
+        let own = |native: &str| (split(native).0 == self.name()).then(|| local(native).to_owned());
         let source = own(&source)?;
         let destination = match &to {
             BindingTarget::Queue(name) | BindingTarget::Topic(name) => {

@@ -94,7 +94,7 @@ impl VirtualHost {
 
     /// Validates and authorizes a request, and builds its declaration.
     fn declaration(&self, name: &str, request: DeclareQueue) -> Result<Declaration, AmqpError> {
-        let DeclareQueue { durable, exclusive, auto_delete, arguments, .. } = request;
+        let DeclareQueue { durable, exclusive, auto_delete, mut arguments, .. } = request;
         if !request.name.is_empty() {
             check_name(ResourceKind::Queue, name)?;
         }
@@ -123,6 +123,10 @@ impl VirtualHost {
             return Err(AmqpError::precondition(format!(
                 "invalid property '{property}' for {resource}"
             )));
+        }
+        // RabbitMQ refuses the arguments of other queue types only for a new queue.
+        if matches!(self.as_system().find(name), Ok(Some(_))) {
+            arguments.retain(|name, _| !validation::is_unsupported(name, kind));
         }
         validation::check(&arguments, kind, &resource)?;
         if let Some(exchange) = arguments.get("x-dead-letter-exchange").and_then(|it| it.as_str()) {
@@ -170,7 +174,7 @@ impl VirtualHost {
         if current.foreign && current.kind == QueueType::Stream {
             return Ok(());
         }
-        let mut names = validation::names()
+        let mut names = validation::compared(current.kind)
             .filter(|name| !current.foreign || desired.arguments.contains_key(name));
         names.try_for_each(|name| {
             check_same_argument(self, &name, resource, &desired.arguments, &current.arguments)
@@ -194,7 +198,9 @@ impl VirtualHost {
         let (native, settings) = (self.native(name), declaration.settings(self.name()));
         let (validate_only, if_not_exists) = (false, false);
         if declaration.kind == QueueType::Stream {
-            let (topic, partitions, queue) = (native.clone(), 1, None);
+            let (topic, partitions, queue) =
+                (self.session.stream_topic(self.name(), name), 1, None);
+            let native = topic.clone();
             let create = topics::NewTopic {
                 topic,
                 partitions,

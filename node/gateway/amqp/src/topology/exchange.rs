@@ -268,14 +268,13 @@ impl VirtualHost {
         self.native_exchange(name).map(|exchange| DeclareExchange::from_native(&exchange))
     }
 
-    /// Lists the exchanges visible to the client, sorted by name.
+    /// Lists the names of the exchanges visible to the client, in order.
     ///
     /// # Errors
     /// The node is not ready.
-    pub fn exchanges(&self) -> Result<Vec<DeclareExchange>, AmqpError> {
-        let named =
-            self.native_exchanges()?.into_iter().map(|one| DeclareExchange::from_native(&one));
-        Ok([self.exchange("")?].into_iter().chain(named).collect())
+    pub fn exchange_names(&self) -> Result<Vec<String>, AmqpError> {
+        let named = self.native_exchanges()?.into_iter().map(|it| host::local(&it.name).to_owned());
+        Ok([String::new()].into_iter().chain(named).collect())
     }
 
     pub(super) fn native_exchange(&self, name: &str) -> Result<Arc<Exchange>, AmqpError> {

@@ -1,5 +1,6 @@
 //! A client's handle to a virtual host: name mapping, authorization and error texts.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use kontiki_broker::access::{Kind as ResourceKind, Right};
@@ -9,6 +10,7 @@ use kontiki_broker::{
 use serde_json::Value;
 
 use super::hosts::{QueueOwner, is_remote_guest, not_allowed};
+use super::policy::PolicyCache;
 use super::{AmqpError, Arguments};
 
 /// A virtual host opened with a client's session. Cheap to clone.
@@ -21,6 +23,7 @@ pub struct VirtualHost {
     /// The AMQP connection, as the owner of its exclusive queues; `None` for management API
     /// requests.
     pub(super) owner: Option<Arc<QueueOwner>>,
+    pub(super) policy_cache: PolicyCache,
 }
 
 pub(super) fn system_session(broker: &Broker) -> Session {
@@ -29,13 +32,13 @@ pub(super) fn system_session(broker: &Broker) -> Session {
 
 impl VirtualHost {
     /// Opens a virtual host for a client without an AMQP connection, which cannot own exclusive
-    /// queues.
+    /// queues. Unlike [`Hosts::open`](super::Hosts::open), it compiles the policies anew.
     ///
     /// # Errors
     /// The virtual host does not exist, or the client has no access to it.
     pub fn open(broker: &Broker, session: Session, name: &str) -> Result<Self, AmqpError> {
-        Self { name: name.into(), session, system: system_session(broker), owner: None }
-            .check_access()
+        let (system, policy_cache) = (system_session(broker), PolicyCache::default());
+        Self { name: name.into(), session, system, owner: None, policy_cache }.check_access()
     }
 
     /// Returns a handle to the same virtual host that uses `session`. Called after the client's
@@ -98,14 +101,14 @@ impl VirtualHost {
     /// Returns the prefix that this virtual host adds to queue and exchange names inside the
     /// broker; empty for the default virtual host.
     #[must_use]
-    pub fn prefix(&self) -> String {
+    pub(super) fn prefix(&self) -> String {
         if self.name() == host::DEFAULT { String::new() } else { host::prefix(&self.name) }
     }
 
     /// Whether a queue or exchange belongs to this virtual host. `native` is its name inside the
     /// broker.
     pub(super) fn contains(&self, native: &str) -> bool {
-        host::native(&self.name, host::local(native)) == native
+        host::contains(&self.name, native)
     }
 
     /// Returns arguments, or the definition of a policy, as the client may see them.
@@ -164,8 +167,11 @@ impl VirtualHost {
         kind: ResourceKind,
         name: &str,
     ) -> Result<(), AmqpError> {
-        let permitted =
-            self.session.authorize(verb, permission, kind, &host::native(&self.name, name));
+        let native = match kind == ResourceKind::Topic {
+            true => Cow::Owned(self.session.stream_topic(&self.name, name)),
+            false => host::native(&self.name, name),
+        };
+        let permitted = self.session.authorize(verb, permission, kind, &native);
         permitted.map_err(|error| self.resource_error(kind, name, error))
     }
 

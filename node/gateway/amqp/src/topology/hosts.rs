@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use kontiki_broker::{Broker, Client, Owner, Session};
 use tokio::sync::watch;
 
+use super::policy::PolicyCache;
 use super::{AmqpError, VirtualHost};
 
 /// The node's open connections, by virtual host. Cheap to clone; all listeners of a node share one.
@@ -25,6 +26,7 @@ pub(super) struct HostsState {
     /// Ensures that only one of the node's listeners runs background maintenance, such as deleting
     /// the exclusive queues of closed connections.
     pub(super) maintenance: tokio::sync::Mutex<()>,
+    pub(super) policy_cache: PolicyCache,
 }
 
 /// A connection's identity as the owner of exclusive queues.
@@ -56,6 +58,20 @@ impl Hosts {
         lock(&self.0.connections).get(host).map_or(0, BTreeSet::len)
     }
 
+    /// Opens a virtual host that shares the node's compiled policies.
+    ///
+    /// # Errors
+    /// As [`VirtualHost::open`].
+    pub fn open(
+        &self,
+        broker: &Broker,
+        session: Session,
+        name: &str,
+    ) -> Result<VirtualHost, AmqpError> {
+        let policy_cache = Arc::clone(&self.0.policy_cache);
+        Ok(VirtualHost { policy_cache, ..VirtualHost::open(broker, session, name)? })
+    }
+
     /// Opens a virtual host for a connection.
     ///
     /// # Errors
@@ -68,7 +84,7 @@ impl Hosts {
         name: &str,
     ) -> Result<VirtualHost, AmqpError> {
         let registration = session.register_owner();
-        let mut host = VirtualHost::open(broker, session, name).map_err(not_allowed)?;
+        let mut host = self.open(broker, session, name).map_err(not_allowed)?;
         let limit = host.limit("max-connections");
         let mut connections = lock(&self.0.connections);
         if let Some(limit) = limit

@@ -96,7 +96,12 @@ struct QueueChanges {
 }
 
 impl QueueChanges {
-    fn read(broker: &Broker, session: &Session, since: Option<u64>) -> Result<Self, AmqpError> {
+    fn read(
+        node: &Hosts,
+        broker: &Broker,
+        session: &Session,
+        since: Option<u64>,
+    ) -> Result<Self, AmqpError> {
         session.require_current_catalog()?;
         // List the changed queues first, so that the list of virtual hosts read next includes the
         // host of each.
@@ -106,10 +111,14 @@ impl QueueChanges {
             rows.iter().map(|row| &*row.key.host).chain([host::DEFAULT]).collect();
         let mut hosts = BTreeMap::new();
         for name in names {
-            let host = VirtualHost::open(broker, session.clone(), name)?;
+            let host = node.open(broker, session.clone(), name)?;
             // Read all streams, even when only changes are needed: a changed stream declaration
             // does not mark its topic as changed.
-            let queues = if changed.is_some() { host.streams() } else { host.queues()? };
+            let queues: Vec<Queue> = if changed.is_some() {
+                host.streams()
+            } else {
+                host.queues().collect::<Result<_, _>>()?
+            };
             hosts.insert(name.to_owned(), (host, queues));
         }
         for native in changed.iter().flatten().filter_map(|(_, name)| name.as_deref()) {
@@ -187,9 +196,9 @@ impl Hosts {
             session.catalog_barrier().await?;
             let mut applied = Ok(());
             for (host, queues) in
-                QueueChanges::read(broker, session, state.applied)?.hosts.into_values()
+                QueueChanges::read(self, broker, session, state.applied)?.hosts.into_values()
             {
-                applied = applied.and(host.apply_policies_to(queues).await);
+                applied = applied.and(host.apply_policies_to(queues.into_iter().map(Ok)).await);
             }
             applied?;
             state.applied = Some(version);
@@ -204,7 +213,8 @@ impl Hosts {
         session: &Session,
         state: &mut MaintenanceState,
     ) -> Result<usize, AmqpError> {
-        let QueueChanges { ids, hosts } = QueueChanges::read(broker, session, state.version)?;
+        let QueueChanges { ids, hosts } = QueueChanges::read(self, broker, session, state.version)?;
+        lock(&self.0.policy_cache).retain(|name, _| hosts.contains_key(&**name));
         if lock(&self.0.connections).keys().any(|name| !hosts.contains_key(&**name)) {
             self.0.deletions.send_replace(());
         }

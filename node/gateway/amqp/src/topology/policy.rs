@@ -1,16 +1,19 @@
 //! Policies: arguments for all queues and exchanges whose names match a pattern.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 use kontiki_broker::access::Pattern;
 use kontiki_broker::{Component, Parameter};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::hosts::lock;
 use super::validation::ArgumentType;
 use super::{AmqpError, Arguments, QueueType, VirtualHost};
 
+const COMPONENTS: [Component; 2] = [Component::Policy, Component::OperatorPolicy];
 const TARGETS: &[&str] =
     &["all", "exchanges", "queues", "classic_queues", "quorum_queues", "streams"];
 /// Keys that an operator policy may set.
@@ -78,16 +81,23 @@ impl Policy {
     }
 }
 
+/// The compiled policies of each virtual host.
+pub(super) type PolicyCache = Arc<Mutex<BTreeMap<Arc<str>, Arc<Policies>>>>;
+
 /// The compiled policies of a virtual host, sorted by descending priority.
+#[derive(Debug, Default)]
 pub struct Policies {
+    /// The parameters from which `ordinary` and `operator` were compiled.
+    rows: [Vec<Arc<Parameter>>; 2],
     ordinary: Vec<CompiledPolicy>,
     operator: Vec<CompiledPolicy>,
     is_slow: bool,
 }
 
+#[derive(Debug)]
 struct CompiledPolicy {
     name: String,
-    pattern: Pattern,
+    pattern: Arc<Pattern>,
     policy: Policy,
 }
 
@@ -103,38 +113,53 @@ pub struct EffectivePolicy {
 }
 
 impl VirtualHost {
-    /// Returns the compiled policies of the virtual host.
+    /// Returns the compiled policies of the virtual host. Only new patterns are compiled.
     #[must_use]
-    pub fn policies(&self) -> Policies {
-        Policies::new(|component| self.system.parameters(component, Some(self.name())))
+    pub fn policies(&self) -> Arc<Policies> {
+        let rows = COMPONENTS.map(|it| self.system.parameters(it, Some(self.name())));
+        // Compile under the lock, so that concurrent declarations do not repeat the work.
+        let mut cache = lock(&self.policy_cache);
+        let cached = cache.entry(Arc::clone(&self.name)).or_default();
+        if cached.rows != rows {
+            *cached = Arc::new(cached.updated(rows));
+        }
+        Arc::clone(cached)
     }
 }
 
 impl Policies {
     /// Compiles the policies that `rows` returns for each component.
     pub fn new(rows: impl Fn(Component) -> Vec<Arc<Parameter>>) -> Self {
-        let compile = |component| {
-            let rows = rows(component);
+        Self::default().updated(COMPONENTS.map(rows))
+    }
+
+    fn updated(&self, rows: [Vec<Arc<Parameter>>; 2]) -> Self {
+        let known = self.ordinary.iter().chain(&self.operator);
+        let known = BTreeMap::from_iter(known.map(|it| (it.policy.pattern.as_str(), &it.pattern)));
+        let [ordinary, operator] = rows.each_ref().map(|rows| {
             let compiled = rows.iter().filter_map(|row| {
                 let policy: Policy = serde_json::from_str(&row.value).ok()?;
-                let pattern = Pattern::new(&policy.pattern).ok()?;
+                let pattern = match known.get(policy.pattern.as_str()) {
+                    Some(pattern) => Arc::clone(*pattern),
+                    None => Arc::new(Pattern::new(&policy.pattern).ok()?),
+                };
                 Some(CompiledPolicy { name: row.key.name.clone(), pattern, policy })
             });
             let mut compiled: Vec<CompiledPolicy> = compiled.collect();
             compiled.sort_by_key(|one| Reverse(one.policy.priority));
             compiled
-        };
-        let (ordinary, operator) = (compile(Component::Policy), compile(Component::OperatorPolicy));
+        });
         let is_slow = ordinary.iter().chain(&operator).any(|one| one.pattern.needs_backtracking());
-        Self { ordinary, operator, is_slow }
+        Self { rows, ordinary, operator, is_slow }
     }
 
-    /// Lets other tasks run if a pattern needs backtracking, with which one match can take many
-    /// milliseconds. A loop over all queues or exchanges calls this for each.
+    /// Lets other tasks run from time to time, and always if a pattern needs backtracking, with
+    /// which one match can take many milliseconds. Call it for each queue or exchange.
     pub async fn yield_if_slow(&self) {
         if self.is_slow {
             tokio::task::yield_now().await;
         }
+        tokio::task::coop::consume_budget().await;
     }
 
     /// Returns the effective policy of a queue.

@@ -210,7 +210,8 @@ impl VirtualHost {
 
     /// Checks the permission to read a queue or stream.
     pub(crate) fn check_read(&self, name: &str) -> Result<(), AmqpError> {
-        let is_stream = self.system.stream_id(&self.native(name)).is_some();
+        let is_stream =
+            self.system.stream_id(&self.system.stream_topic(&self.name, name)).is_some();
         self.authorize(
             "receive",
             Right::Read,
@@ -219,31 +220,40 @@ impl VirtualHost {
         )
     }
 
-    /// Lists the queues and declared streams visible to the client, sorted by name.
-    ///
-    /// # Errors
-    /// The node is not ready.
-    pub fn queues(&self) -> Result<Vec<Queue>, AmqpError> {
-        let mut all = self.streams();
-        let mut after = String::new();
-        loop {
-            let page = self.session.queue_infos(&self.prefix(), &after, PAGE_SIZE)?;
-            let Some(last) = page.last() else { break };
-            after.clone_from(&last.name);
-            all.extend(
-                page.into_iter().filter(|info| self.contains(&info.name)).map(Queue::from_info),
-            );
-        }
-        all.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-        Ok(all)
+    /// Lists the names of the queues and declared streams visible to the client, in order and page
+    /// by page. A page fails if the node is not ready.
+    pub fn queue_names(&self) -> impl Iterator<Item = Result<Vec<String>, Error>> + Send + use<> {
+        let (host, mut after) = (self.clone(), String::new());
+        std::iter::from_fn(move || {
+            let page = host.session.queue_names(&host.name, &after, PAGE_SIZE as usize);
+            if let Ok(names) = &page {
+                after.clone_from(names.last()?);
+            }
+            Some(page)
+        })
     }
 
-    pub(super) fn streams(&self) -> Vec<Queue> {
+    /// Lists the queues and streams of [`queue_names`](Self::queue_names).
+    pub fn queues(&self) -> impl Iterator<Item = Result<Queue, Error>> + Send + use<> {
+        let host = self.clone();
+        self.queue_names().flat_map(move |page| match page {
+            Ok(names) => Vec::from_iter(names.iter().filter_map(|it| host.find(it).transpose())),
+            Err(error) => vec![Err(error)],
+        })
+    }
+
+    /// Lists the declared streams visible to the client.
+    #[must_use]
+    pub fn streams(&self) -> Vec<Queue> {
         let declared = self.session.parameters(Component::Stream, Some(self.name()));
         declared.iter().filter_map(|it| self.stream(&it.key.name)).collect()
     }
 
-    pub(super) fn find(&self, name: &str) -> Result<Option<Queue>, Error> {
+    /// Looks up a queue or stream that may not exist.
+    ///
+    /// # Errors
+    /// The client has no permission for it, or the node is not ready.
+    pub fn find(&self, name: &str) -> Result<Option<Queue>, Error> {
         if let Some(stream) = self.stream(name) {
             return Ok(Some(stream));
         }
@@ -265,7 +275,7 @@ impl VirtualHost {
     }
 
     fn stream(&self, name: &str) -> Option<Queue> {
-        let native = self.native(name);
+        let native = self.session.stream_topic(&self.name, name);
         let id = self.session.stream_id(&native)?;
         let declared = serde_json::from_value(self.parameter(Component::Stream, name));
         let declaration = declared.unwrap_or_else(|_| Declaration::foreign(QueueType::Stream));

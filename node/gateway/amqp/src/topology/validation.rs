@@ -120,17 +120,35 @@ pub(super) fn names() -> impl Iterator<Item = String> {
     KNOWN.iter().map(|(key, ..)| format!("x-{key}"))
 }
 
+/// Returns the arguments that a redeclaration must repeat: those that RabbitMQ compares for this
+/// queue type, and Kontiki's extensions.
+pub(super) fn compared(kind: QueueType) -> impl Iterator<Item = String> {
+    let own = match kind {
+        QueueType::Classic => "max-priority queue-mode queue-version",
+        QueueType::Quorum => "dead-letter-strategy delivery-limit quorum-initial-group-size",
+        QueueType::Stream => "initial-cluster-size max-age stream-max-segment-size-bytes",
+    };
+    let shared = "dead-letter-exchange dead-letter-routing-key deduplicate-by deduplication-window \
+                  expires max-length max-length-bytes message-ttl overflow priority-mode \
+                  queue-leader-locator single-active-consumer";
+    shared.split(' ').chain(own.split(' ')).map(|key| format!("x-{key}"))
+}
+
+/// Whether `name` is an argument of other queue types only.
+pub(super) fn is_unsupported(name: &str, kind: QueueType) -> bool {
+    let others = if kind == QueueType::Stream { AppliesTo::Queues } else { AppliesTo::Streams };
+    KNOWN.iter().any(|(key, to, _)| *to == others && name.strip_prefix("x-") == Some(*key))
+}
+
 /// Validates the arguments of a queue. `resource` names the queue in error texts.
 pub(super) fn check(
     arguments: &Arguments,
     kind: QueueType,
     resource: &str,
 ) -> Result<(), AmqpError> {
-    let unsupported =
-        if kind == QueueType::Stream { AppliesTo::Queues } else { AppliesTo::Streams };
-    for (name, (_, applies_to, argument_type)) in names().zip(KNOWN) {
+    for (name, (.., argument_type)) in names().zip(KNOWN) {
         let Some(value) = arguments.get(&name) else { continue };
-        if *applies_to == unsupported {
+        if is_unsupported(&name, kind) {
             return Err(invalid(
                 &name,
                 resource,

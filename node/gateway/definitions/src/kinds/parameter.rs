@@ -80,9 +80,12 @@ impl Parameter {
             Component::Stream if document.is_object() => {
                 normalize_stream(&document).map_err(|error| wrong(&error))
             }
-            Component::Host | Component::Stream | Component::Global | Component::Owner => {
-                Err(wrong(&"expected a JSON object"))
-            }
+            Component::Host
+            | Component::Stream
+            | Component::Global
+            | Component::Owner
+            | Component::TopicPermission
+            | Component::User => Err(wrong(&"expected a JSON object")),
         }
     }
 }
@@ -103,7 +106,7 @@ fn exported(key: &ParameterKey, catalog: &Catalog) -> String {
     let mut document = stored(key, catalog).unwrap_or_default();
     if key.component == Component::Stream
         && document.is_object()
-        && let Some(topic) = catalog.topic_named(&host::native(&key.host, &key.name))
+        && let Some(topic) = catalog.amqp_topic(&host::native(&key.host, &key.name))
     {
         let overridden = implicit_overrides(topic, &document.to_string());
         if !overridden.is_empty() {
@@ -117,7 +120,7 @@ fn exported(key: &ParameterKey, catalog: &Catalog) -> String {
 
 /// Refuses overrides that would have no effect, because the policy may delete records sooner.
 fn check_overrides(key: &ParameterKey, stream: &Value, catalog: &Catalog) -> Result<(), Refusal> {
-    let topic = catalog.topic_named(&host::native(&key.host, &key.name));
+    let topic = catalog.amqp_topic(&host::native(&key.host, &key.name));
     let level = catalog.cluster().map_or(FeatureLevel::NEWEST, |cluster| cluster.feature_level);
     for name in stream[OVERRIDDEN].as_array().into_iter().flatten().filter_map(Value::as_str) {
         if topic.is_some_and(|row| is_set_by_policy(row, name, catalog)) {
@@ -159,7 +162,7 @@ pub(super) fn has_policies(vhost: &str, catalog: &Catalog) -> bool {
 /// Describes the risk of declaring an existing topic as a stream, which makes it follow policies.
 fn stream_risk(key: &ParameterKey, catalog: &Catalog) -> Option<String> {
     let is_at_risk = key.component == Component::Stream
-        && catalog.topic_named(&host::native(&key.host, &key.name)).is_some()
+        && catalog.amqp_topic(&host::native(&key.host, &key.name)).is_some()
         && has_policies(&key.host, catalog);
     is_at_risk.then(|| "policies set the retention of the existing topic".to_owned())
 }

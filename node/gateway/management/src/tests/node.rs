@@ -95,8 +95,11 @@ impl TestNode {
             .unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).await.unwrap();
-        let (_, body) = response.split_once("\r\n\r\n").unwrap();
-        (response[9..12].parse().unwrap(), serde_json::from_str(body).unwrap_or_default())
+        let (head, body) = response.split_once("\r\n\r\n").unwrap();
+        // Sizes and chunks alternate, and the JSON contains no line breaks.
+        let sizes = usize::from(head.contains("transfer-encoding: chunked"));
+        let body: String = body.split("\r\n").skip(sizes).step_by(2).collect();
+        (response[9..12].parse().unwrap(), serde_json::from_str(&body).unwrap_or_default())
     }
 
     pub(super) async fn setting(&self, queue: &str, name: &str) -> String {

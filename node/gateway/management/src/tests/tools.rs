@@ -63,6 +63,8 @@ async fn nodes_and_health_checks_have_the_fields_that_rabbitmqadmin_requires() {
     }
     assert!(row["mem_limit"].as_u64() > Some(0) && row["enabled_plugins"].is_array(), "{row}");
     assert_eq!(row["os_pid"], std::process::id().to_string());
+    let request = format!("GET nodes/{}/memory", row["name"].as_str().unwrap());
+    assert!(node.call(ROOT, &request, "").await.1["memory"]["total"]["rss"].is_u64());
     let (status, failure) = node.call(ROOT, "GET health/checks/protocol-listener/mqtt", "").await;
     assert_eq!((status, &failure["missing"]), (503, &json!(["mqtt"])));
     for path in ["deprecated-features/used", "user-limits", "stream/connections/%2F"] {
@@ -125,8 +127,9 @@ async fn user_limits_and_topic_permissions_are_accepted_only_if_they_hold() {
         assert_eq!(node.call("ann:long enough", request, &body).await.0, 401, "{request}");
         assert_eq!(node.call(ROOT, request, &body).await.0, status, "{request} {body}");
     }
-    let limited = json!([{ "user": "ann", "value": { "max-connections": 5 } }]);
+    let limited = json!([{ "user": "ann", "value": { "max-connections": 5, "max-channels": -1 } }]);
     assert_eq!(node.call(ROOT, "GET user-limits/ann", "").await.1, limited);
     assert_eq!(node.call(ROOT, "DELETE user-limits/ann/max-connections", "").await.0, 204);
+    assert_eq!(node.call(ROOT, "DELETE user-limits/ann/max-channels", "").await.0, 204);
     assert_eq!(node.call(ROOT, "GET user-limits", "").await.1, json!([]));
 }

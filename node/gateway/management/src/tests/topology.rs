@@ -1,6 +1,8 @@
 //! Tests that queues and exchanges declared over HTTP get the right native settings, and that
 //! policies and cleanup are applied in the background.
 
+use std::sync::Arc;
+
 use kontiki_amqp::topology::{DeclareQueue, Hosts};
 use kontiki_broker::exchanges::{Publication, Publish};
 use kontiki_broker::{Component, Parameter, ParameterKey, queues};
@@ -89,6 +91,20 @@ async fn concurrent_policy_applications_both_succeed() {
     let host = Hosts::default().connect(&node.broker, node.session(), "/").unwrap();
     assert_eq!(tokio::join!(host.apply_policies(), host.apply_policies()), (Ok(()), Ok(())));
     assert_eq!(node.setting("q", "length_max").await, "7");
+}
+
+#[tokio::test]
+async fn policies_are_compiled_once_for_each_change() {
+    let (node, hosts) = (node().await, Hosts::default());
+    let policies = || hosts.open(&node.broker, node.session(), "/").unwrap().policies();
+    for pattern in ["^a", "^b"] {
+        let policy = json!({ "pattern": pattern, "definition": { "max-length": 5 } });
+        node.call(ROOT, "PUT policies/%2F/p", policy).await;
+        let compiled = policies();
+        assert_eq!(compiled.of_exchange("b").policy.is_some(), pattern == "^b");
+        node.call(ROOT, &format!("PUT queues/%2F/{}", &pattern[1..]), "").await;
+        assert!(Arc::ptr_eq(&compiled, &policies()));
+    }
 }
 
 #[tokio::test]

@@ -90,18 +90,35 @@ impl Queues {
         let (found, more) = self.topics.list(&prefix, &after, limit, |topic| {
             listed(topic).filter(|_| seen.allows(&topic.name))
         })?;
-        let (mut queues, placements): (Vec<QueueListing>, Vec<_>) = found.into_iter().unzip();
-        if counts {
-            let placed = placements.iter().flatten().copied().collect();
-            let mut known = self.count_all(placed).await;
-            for (queue, placement) in queues.iter_mut().zip(placements) {
-                let counts = placement.and_then(|placement| known.remove(&placement.partition));
-                queue.trend = counts.as_ref().map(Trend::of);
-                queue.message_bytes = counts.as_ref().and_then(|it| self.message_bytes(it));
-                queue.counts = counts.map(to_counts);
-            }
+        if !counts {
+            return Ok((found.into_iter().map(|(queue, _)| queue).collect(), more));
         }
-        Ok((queues, more))
+        Ok((self.with_counts(found).await, more))
+    }
+
+    /// Returns those of the named queues that exist, with their message counts.
+    #[boxed]
+    pub async fn count_queues(self: &Arc<Self>, names: &[String]) -> Vec<QueueListing> {
+        let found: Vec<_> = self.node.catalog.read(|catalog| {
+            names.iter().filter_map(|name| listed(catalog.topic_named(name)?)).collect()
+        });
+        self.with_counts(found).await
+    }
+
+    async fn with_counts(
+        self: &Arc<Self>,
+        found: Vec<(QueueListing, Option<PartitionPlacement>)>,
+    ) -> Vec<QueueListing> {
+        let (mut queues, placements): (Vec<QueueListing>, Vec<_>) = found.into_iter().unzip();
+        let placed = placements.iter().flatten().copied().collect();
+        let mut known = self.count_all(placed).await;
+        for (queue, placement) in queues.iter_mut().zip(placements) {
+            let counts = placement.and_then(|placement| known.remove(&placement.partition));
+            queue.trend = counts.as_ref().map(Trend::of);
+            queue.message_bytes = counts.as_ref().and_then(|it| self.message_bytes(it));
+            queue.counts = counts.map(to_counts);
+        }
+        queues
     }
 
     /// Returns the size of a queue's messages, unless the feature level has no sizes yet.

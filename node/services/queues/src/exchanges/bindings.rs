@@ -180,10 +180,8 @@ impl Queues {
                     all.map(|binding| take(binding)).take_while(|more| *more).for_each(drop);
                 }
                 (None, Some(source)) => {
-                    let mut all: Vec<_> = routes.bindings_from(source).collect();
-                    all.retain(|binding| binding.id > after);
-                    all.sort_unstable_by_key(|binding| binding.id);
-                    all.into_iter().map(|binding| take(binding)).take_while(|m| *m).for_each(drop);
+                    let all = routes.bindings_from_after(source, after);
+                    all.map(|binding| take(binding)).take_while(|more| *more).for_each(drop);
                 }
                 (None, None) => {
                     let all = routes.bindings_after(after);

@@ -46,7 +46,7 @@ fn route_default(catalog: &Catalog, exchange: &str, key: &str) -> Option<TopicId
     let Some(host) = host::of_default_exchange(exchange) else {
         return catalog.topic_named(key).filter(|it| it.queue.is_some()).map(|it| it.topic);
     };
-    let topic = catalog.topic_named(&host::native(&host, key))?;
+    let topic = catalog.amqp_topic(&host::native(&host, key))?;
     let is_stream = || catalog.parameters().get(&ParameterKey::of_stream(&topic.name)).is_some();
     (topic.queue.is_some() || is_stream()).then_some(topic.topic)
 }

@@ -8,7 +8,7 @@ use crate::catalog::access::{
     is_user_pattern, resource_name_bytes_max,
 };
 use crate::catalog::command::{AlterUser, CreateUser};
-use crate::catalog::{Catalog, Component, FeatureLevel, Origin, ParameterKey, Reply};
+use crate::catalog::{Catalog, FeatureLevel, Origin, Reply};
 use crate::rejection::{AccessRejection, Rejection};
 use crate::stamp::Stamp;
 
@@ -122,9 +122,7 @@ pub(super) fn delete_user(
 ) -> Result<Reply, Rejection> {
     require_access(catalog)?.user(name).ok_or_else(|| not_found("user", name))?;
     catalog.remove_user(name, batch);
-    let is_user_permission =
-        |key: &ParameterKey| key.component == Component::Permission && key.name == name;
-    super::parameter::clear_where(catalog, is_user_permission, batch);
+    super::parameter::clear_where(catalog, |key| key.user() == Some(name), batch);
     Ok(Reply::Done)
 }
 

@@ -9,7 +9,7 @@ use kontiki_storage::id::{Offset, PartitionId, ShardId, TopicId};
 use crate::catalog::command::CreateTopic;
 use crate::catalog::topic::schema_subject;
 use crate::catalog::{
-    Catalog, FeatureLevel, PartitionPlacement, Reply, Topic, TopicState, validate_name,
+    Catalog, FeatureLevel, PartitionPlacement, Reply, Topic, TopicState, host, validate_name,
     validate_new,
 };
 use crate::era::EraStarts;
@@ -41,17 +41,7 @@ pub(super) fn create(
         let (name, topic) = (create.name.clone(), existing.topic);
         return Err(Rejection::TopicExists { name, topic });
     }
-    // Only topics follow Kafka's collision rule. For queues, `a.b` and `a_b` are distinct names.
-    let collides = |other: &&Topic| {
-        level < FeatureLevel::SQS_AMQP
-            || other.queue.is_none()
-                && create.queue.is_none()
-                && validate_name(&create.name).is_ok()
-    };
-    if let Some(other) = catalog.colliding(&create.name).find(collides) {
-        let (name, other) = (create.name.clone(), other.name.clone());
-        return Err(Rejection::TopicNameCollision { name, other });
-    }
+    check_collisions(catalog, create, level)?;
     check_overrides(&create.overrides, create.queue.is_some(), level)?;
     if create.overrides.effective().event_store && create.partitions > 1 {
         return Err(Rejection::IsAnEventStore(StoreOperation::AddPartitions));
@@ -94,6 +84,33 @@ pub(super) fn create(
     super::suspend::resume_all(catalog, &topic, batch);
     catalog.put_topic(topic, batch);
     Ok(reply)
+}
+
+/// Refuses a new name that Kafka or AMQP clients could not tell from an existing one.
+fn check_collisions(
+    catalog: &Catalog,
+    create: &CreateTopic,
+    level: FeatureLevel,
+) -> Result<(), Rejection> {
+    // Only topics follow Kafka's collision rule. For queues, `a.b` and `a_b` are distinct names.
+    let collides = |other: &&Topic| {
+        level < FeatureLevel::SQS_AMQP
+            || other.queue.is_none()
+                && create.queue.is_none()
+                && validate_name(&create.name).is_ok()
+    };
+    if let Some(other) = catalog.colliding(&create.name).find(collides) {
+        let (name, other) = (create.name.clone(), other.name.clone());
+        return Err(Rejection::TopicNameCollision { name, other });
+    }
+    let (owner, name) = host::split(&create.name);
+    if level >= FeatureLevel::RABBITMQ_RESOURCES
+        && let Some(other) = catalog.amqp_topic(&host::native(&owner, name))
+    {
+        let expected = format!("another name: AMQP clients know {:?} by this one", other.name);
+        return Err(Rejection::invalid("name", &create.name, &expected));
+    }
+    Ok(())
 }
 
 /// Checks the topic settings of a topic or queue against their bounds and the feature level.

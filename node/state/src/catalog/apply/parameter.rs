@@ -47,7 +47,9 @@ pub(super) fn set(
 /// Owners have a limit of their own, so that they cannot use up the room for policies.
 fn check_room(catalog: &Catalog, component: Component) -> Result<(), Rejection> {
     let all = &catalog.parameters.0;
-    let others = || all.range(..ParameterKey::new(Component::Owner, "", "")).count();
+    let first = |component| ParameterKey::new(component, "", "");
+    let later = all.range(first(Component::TopicPermission)..);
+    let others = || all.range(..first(Component::Owner)).count() + later.clone().count();
     let (resource, max) = match component == Component::Owner {
         true => ("objects with an owner", OWNED_MAX),
         false => ("virtual hosts, permissions, policies and streams", PARAMETERS_MAX),
