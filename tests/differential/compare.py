@@ -14,6 +14,7 @@ import _consumers  # noqa: F401
 import _dead_letters  # noqa: F401
 import _kafka
 import _management  # noqa: F401
+import _read_back  # noqa: F401
 from _scenario import SCENARIOS, compare_scenario, request
 from _seeds import compare_seed
 from _servers import kontiki, rabbitmq
