@@ -7,7 +7,7 @@ use kontiki_access::readable_topics;
 use kontiki_routing::Syntax;
 use kontiki_shards::{CatalogCopy, NameFilter};
 use kontiki_state::catalog::access::Access;
-use kontiki_state::catalog::{Catalog, Topic};
+use kontiki_state::catalog::{Catalog, CatalogVersion, Topic};
 use kontiki_storage::id::TopicId;
 use regex::RegexBuilder;
 
@@ -29,9 +29,7 @@ pub(crate) struct CatalogTopics<'a> {
 /// groups on a node share it. It is invalidated when topics or permissions change.
 #[derive(Default)]
 pub(crate) struct TopicIndex {
-    catalog_version: u64,
-    /// All topics with an id below this one have already been added to this cache.
-    next_topic: u64,
+    catalog_version: CatalogVersion,
     /// The number of partitions of each topic.
     topics: BTreeMap<TopicId, u32>,
     access: Arc<Access>,
@@ -47,23 +45,20 @@ fn partition_count(topic: &Topic) -> Option<(TopicId, u32)> {
 
 impl TopicIndex {
     fn update(&mut self, catalog: &Catalog) {
-        if self.catalog_version == catalog.version().0 {
+        if self.catalog_version == catalog.version() {
             return;
         }
-        self.catalog_version = catalog.version().0;
+        let ids = catalog.topic_ids_changed_since(self.catalog_version).unwrap_or_else(|| {
+            self.topics.keys().copied().chain(catalog.topics().map(|it| it.topic)).collect()
+        });
+        self.catalog_version = catalog.version();
         let mut changed = !Arc::ptr_eq(&self.access, catalog.access());
         self.access = Arc::clone(catalog.access());
-        self.topics.retain(|id, count| {
-            let now = catalog.topic(*id).and_then(partition_count).map(|(_, count)| count);
-            changed |= now != Some(*count);
-            *count = now.unwrap_or(0);
-            now.is_some()
-        });
-        for (id, count) in catalog.topics_from(TopicId(self.next_topic)).filter_map(partition_count)
-        {
-            changed |= self.topics.insert(id, count) != Some(count);
+        for id in ids {
+            let now = catalog.topic(id).and_then(partition_count).map(|(_, count)| count);
+            changed |= self.topics.remove(&id) != now;
+            self.topics.extend(now.map(|count| (id, count)));
         }
-        self.next_topic = catalog.next_topic().0;
         if changed {
             self.version += 1;
             self.matches.clear();

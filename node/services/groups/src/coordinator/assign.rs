@@ -1,6 +1,8 @@
 //! Server-side partition assignors.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 
 use kontiki_state::group::TopicPartition;
 use kontiki_storage::id::TopicId;
@@ -114,7 +116,7 @@ fn uniform(subscribers: &[Subscriber<'_>], topics: &BTreeMap<TopicId, u32>) -> V
             }
         }
     }
-    while move_one_partition(&candidates, &mut assignments) {}
+    while balance(&mut assignments, |topic| candidates[&topic].as_slice()) {}
     assignments
 }
 
@@ -122,29 +124,37 @@ fn least_loaded(subscribers: &[usize], assignments: &[Partitions]) -> Option<usi
     subscribers.iter().copied().min_by_key(|subscriber| assignments[*subscriber].0.len())
 }
 
-/// Moves one partition from a heavily loaded member to one that has at least two fewer and
-/// subscribes to the topic. Returns `false` if no such move is possible.
-fn move_one_partition(
-    candidates: &BTreeMap<TopicId, Vec<usize>>,
+/// Moves partitions from the most loaded members to subscribers that have at least two fewer, in
+/// one pass over each member's topics. Returns whether it moved any: that can allow more moves.
+pub(super) fn balance<'a>(
     assignments: &mut [Partitions],
+    candidates: impl Fn(TopicId) -> &'a [usize],
 ) -> bool {
-    let mut most_loaded: Vec<usize> = (0..assignments.len()).collect();
-    most_loaded.sort_by_key(|subscriber| std::cmp::Reverse(assignments[*subscriber].0.len()));
-    for from in most_loaded {
-        for (topic, subscribers) in candidates {
-            let first = TopicPartition { topic: *topic, partition: 0 };
-            let last = TopicPartition { topic: *topic, partition: u32::MAX };
-            let Some(at) = assignments[from].0.range(first..=last).next_back().copied() else {
-                continue;
-            };
-            if let Some(to) = least_loaded(subscribers, assignments)
-                && assignments[from].0.len() > assignments[to].0.len() + 1
-            {
-                assignments[from].0.remove(&at);
-                assignments[to].0.insert(at);
-                return true;
-            }
+    let first = |topic: TopicId| TopicPartition { topic, partition: 0 };
+    // The members that may have a partition to move, and where the search for it continues.
+    let mut cursors: BTreeMap<usize, TopicPartition> =
+        (0..assignments.len()).map(|member| (member, first(TopicId(0)))).collect();
+    let mut has_moved = false;
+    while let Some(from) =
+        cursors.keys().copied().min_by_key(|it| Reverse(assignments[*it].0.len()))
+    {
+        let own = &assignments[from].0;
+        let end = |at: &TopicPartition| TopicPartition { partition: u32::MAX, ..*at };
+        let next_topic = |at: &TopicPartition| own.range(end(at)..).next().copied();
+        let mut topics = successors(own.range(cursors[&from]..).next().copied(), next_topic);
+        let found = topics.find_map(|at| {
+            let to = least_loaded(candidates(at.topic), assignments)?;
+            let last = *own.range(..end(&at)).next_back()?;
+            (own.len() > assignments[to].0.len() + 1).then_some((last, to))
+        });
+        if let Some((at, to)) = found {
+            cursors.insert(from, first(at.topic));
+            assignments[from].0.remove(&at);
+            assignments[to].0.insert(at);
+            has_moved = true;
+        } else {
+            cursors.remove(&from);
         }
     }
-    false
+    has_moved
 }

@@ -1,12 +1,14 @@
 //! Tests of the partition assignors.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_state::group::TopicPartition;
 use kontiki_storage::id::TopicId;
 use proptest::prelude::*;
 
 use crate::coordinator::Partitions;
-use crate::coordinator::assign::{Assignor, Subscriber, assign};
+use crate::coordinator::assign::{Assignor, Subscriber, assign, balance};
 
 fn assign_uniformly(
     subscriptions: &[BTreeSet<TopicId>],
@@ -37,6 +39,24 @@ fn adding_one_member_to_a_hundred_moves_only_its_partitions() {
     // When the new member leaves again, no other member loses a partition.
     let again = assign_uniformly(&vec![one; 100], &after[..100]);
     assert_eq!(moved(&after[..100], &again), 0);
+}
+
+#[test]
+fn a_second_member_costs_work_linear_in_the_topics() {
+    let examined_topics = |topics: u64| {
+        let all = (1..=topics).map(|id| TopicPartition { topic: TopicId(id), partition: 0 });
+        let mut assignments = [all.collect::<Partitions>(), Partitions::default()];
+        let (examined, both) = (Cell::new(0_u64), [0_usize, 1]);
+        let candidates = |_: TopicId| {
+            examined.set(examined.get() + 1);
+            both.as_slice()
+        };
+        assert!(balance(&mut assignments, candidates));
+        assert_eq!(assignments[0].0.len(), assignments[1].0.len());
+        assert!(!balance(&mut assignments, candidates));
+        examined.get()
+    };
+    assert_eq!([1_000, 10_000].map(examined_topics), [2_500, 25_000]);
 }
 
 #[test]
