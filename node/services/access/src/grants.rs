@@ -1,10 +1,11 @@
-//! The rules of one principal, precomputed so that an authorization check takes two lookups.
+//! The rules of one principal, precomputed so that an authorization check takes a few lookups.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
 
 use kontiki_shards::NameFilter;
 use kontiki_state::catalog::access::{
-    ADMINISTRATOR, Access, AclOperation, Kind, READER, ResourceNames, Right, Rights, Rule,
+    ADMINISTRATOR, Access, AclOperation, Kind, READER, ResourceNames, Right, Rights, Rule, RuleRow,
     RuleSubject, WRITER,
 };
 use kontiki_state::catalog::kafka::Acl;
@@ -99,6 +100,18 @@ pub(crate) fn applies_to(rule: &Rule, name: &str, roles: &[String]) -> bool {
     }
 }
 
+/// Returns the rules that may apply to a user with these roles, without reading those of others.
+fn candidate_rules<'a>(access: &'a Access, name: &str, roles: &[String]) -> Vec<&'a RuleRow> {
+    if roles.iter().any(|role| role == UNKNOWN_ROLES) {
+        return access.rules().map(|row| &**row).collect();
+    }
+    let plain = roles.iter().filter_map(|role| role.strip_prefix(DENY_ONLY));
+    let roles = roles.iter().map(String::as_str).chain(plain);
+    let subjects = roles.map(|role| RuleSubject::Role(role.to_owned()));
+    let subjects = subjects.chain([RuleSubject::User(name.to_owned()), RuleSubject::AllUsers]);
+    subjects.flat_map(|subject| access.rules_of(subject)).map(|row| &**row).collect()
+}
+
 /// Whether `prefix` is an incomplete `vhost:`, such as `v`. A rule with such a prefix must not
 /// match the resources of virtual hosts, whose names all start with `vhost:`.
 fn is_partial_vhost_prefix(prefix: &str) -> bool {
@@ -122,7 +135,7 @@ pub(crate) struct Grants {
     /// Rights on cluster-wide kinds of resource ([`Scope`]), which have no names.
     scopes: Masks,
     names: BTreeMap<String, Masks>,
-    prefixes: Vec<(String, Masks)>,
+    prefixes: BTreeMap<String, Masks>,
     /// RabbitMQ-style permissions, by virtual host.
     permissions: BTreeMap<String, Permission>,
     /// The rights on configs, if Kafka ACLs make them differ from those on the resources.
@@ -168,7 +181,7 @@ impl Grants {
             grants.permissions.extend(permission.map(|it| (row.key.host.clone(), it)));
         }
         let mut own_acls = Vec::new();
-        for row in access.rules() {
+        for row in candidate_rules(access, name, roles) {
             let applies = applies_to(&row.rule, name, roles);
             if applies && row.acl.is_some() {
                 own_acls.extend(row.acls());
@@ -224,20 +237,28 @@ impl Grants {
         }
         let masks = match &rule.names {
             ResourceNames::Exact(name) => self.names.entry(name.clone()).or_default(),
-            ResourceNames::Prefix(prefix) => {
-                let known = self.prefixes.iter().position(|(known, _)| known == prefix);
-                let at = known.unwrap_or_else(|| {
-                    self.prefixes.push((prefix.clone(), Masks::default()));
-                    self.prefixes.len() - 1
-                });
-                &mut self.prefixes[at].1
-            }
+            ResourceNames::Prefix(prefix) => self.prefixes.entry(prefix.clone()).or_default(),
         };
         for kind in Kind::ALL.iter().filter(|kind| Scope::of(**kind).is_none()) {
             if rule.kind.is_none_or(|expected| expected == *kind) {
                 masks.add(rule, *kind);
             }
         }
+    }
+
+    /// Returns the prefixes that `name` starts with. Each lookup shortens the name to the part that
+    /// it shares with the preceding prefix, so the number of other prefixes hardly matters.
+    fn prefixes_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a String, &'a Masks)> {
+        let mut rest = Some(name);
+        let preceding = std::iter::from_fn(move || {
+            let text = rest?;
+            let found = self.prefixes.range::<str, _>((Unbounded, Included(text))).next_back()?;
+            let shared = found.0.bytes().zip(text.bytes()).take_while(|(a, b)| a == b).count();
+            let end = shared.checked_sub(usize::from(shared == found.0.len()));
+            rest = end.map(|end| &text[..text.floor_char_boundary(end)]);
+            Some(found)
+        });
+        preceding.filter(move |(prefix, _)| name.starts_with(prefix.as_str()))
     }
 
     /// Returns the bit masks of allowed and denied rights on a resource. `name` is ignored for
@@ -248,7 +269,7 @@ impl Grants {
             return of(&self.scopes);
         }
         let (mut allowed, mut denied) = self.names.get(name).map_or((0, 0), of);
-        for (prefix, masks) in self.prefixes.iter().filter(|it| name.starts_with(it.0.as_str())) {
+        for (prefix, masks) in self.prefixes_of(name) {
             let mut rights = of(masks);
             if is_share_copy(kind, name) && !prefix.starts_with(SharePartition::PREFIX) {
                 rights.0 = if rights.0 == 0 { 0 } else { Rights::of(&[Right::Describe]).0 };
@@ -287,7 +308,7 @@ impl Grants {
 
     /// Returns the allowed and denied rights of each name and prefix that a rule mentions.
     fn masks(&self) -> impl Iterator<Item = (&String, &Masks)> {
-        self.names.iter().chain(self.prefixes.iter().map(|(prefix, masks)| (prefix, masks)))
+        self.names.iter().chain(&self.prefixes)
     }
 
     pub(crate) fn may_access_host(&self, host: &str) -> bool {
@@ -387,6 +408,22 @@ mod tests {
         for (right, kind) in Right::ALL.iter().flat_map(|r| Kind::ALL.iter().map(move |k| (r, k))) {
             assert!(!none.allow(*right, *kind, "x"));
             assert!(Grants::everything().allow(*right, *kind, "x"));
+        }
+    }
+
+    #[test]
+    fn the_prefixes_of_a_name_are_found_among_any_others() {
+        let all = ["", "a", "aa", "aab", "ab", "aä", "aäb", "aö", "b"];
+        for subset in 0..1_u32 << all.len() {
+            let chosen = (0_u32..).zip(all).filter(|(bit, _)| subset & (1_u32 << *bit) != 0);
+            let chosen: Vec<&str> = chosen.map(|(_, text)| text).collect();
+            let allow = |text: &&str| rule(true, &[Right::Read], None, prefix(text));
+            let grants = grants(&chosen.iter().map(allow).collect::<Vec<_>>());
+            for name in all.into_iter().chain(["aac", "aäc", "aü", "c"]) {
+                let found: Vec<&str> = grants.prefixes_of(name).map(|it| it.0.as_str()).collect();
+                let expected = chosen.iter().rev().copied().filter(|it| name.starts_with(*it));
+                assert_eq!(found, expected.collect::<Vec<_>>(), "{name} in {chosen:?}");
+            }
         }
     }
 

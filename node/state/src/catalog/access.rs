@@ -3,7 +3,7 @@
 //! Authentication happens on the node that a client connects to, not here. A rule may name users
 //! that have no row, because they are authenticated externally.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -453,14 +453,15 @@ pub struct Role {
 }
 
 /// All users, roles, rules, virtual host permissions and client quotas, as every node keeps them in
-/// memory. Cheap to clone.
+/// memory. Each change clones it, so the large maps are shared until they change themselves.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Access {
-    pub(super) users: BTreeMap<String, Arc<User>>,
+    pub(super) users: Arc<BTreeMap<String, Arc<User>>>,
     /// User names by access key id.
-    pub(super) keys: BTreeMap<String, String>,
+    pub(super) keys: Arc<BTreeMap<String, String>>,
     pub(super) roles: BTreeMap<String, Role>,
     pub(super) rules: BTreeMap<u64, Arc<RuleRow>>,
+    rules_by_subject: Arc<BTreeSet<(RuleSubject, u64)>>,
     /// Virtual host permissions, by user name and virtual host.
     pub(super) permissions: BTreeMap<(String, String), Arc<Parameter>>,
     pub(super) client_quotas: BTreeMap<QuotaEntity, Arc<ClientQuota>>,
@@ -501,6 +502,12 @@ impl Access {
         self.rules.values()
     }
 
+    /// Returns the rules for exactly this subject, ordered by number.
+    pub fn rules_of(&self, subject: RuleSubject) -> impl Iterator<Item = &Arc<RuleRow>> {
+        let keys = self.rules_by_subject.range((subject.clone(), 0)..=(subject, u64::MAX));
+        keys.filter_map(|(_, number)| self.rules.get(number))
+    }
+
     /// Returns a user's virtual host permissions, ordered by virtual host.
     pub fn permissions(&self, user: &str) -> impl Iterator<Item = &Arc<Parameter>> {
         let rest = self.permissions.range((user.to_owned(), String::new())..);
@@ -516,14 +523,29 @@ impl Access {
     pub(super) fn insert_user(&mut self, user: User) {
         self.remove_user(&user.name);
         for key in &user.keys {
-            self.keys.insert(key.id.clone(), user.name.clone());
+            Arc::make_mut(&mut self.keys).insert(key.id.clone(), user.name.clone());
         }
-        self.users.insert(user.name.clone(), Arc::new(user));
+        Arc::make_mut(&mut self.users).insert(user.name.clone(), Arc::new(user));
     }
 
     pub(super) fn remove_user(&mut self, name: &str) {
-        if let Some(previous) = self.users.remove(name) {
-            previous.keys.iter().for_each(|key| drop(self.keys.remove(&key.id)));
+        if let Some(previous) = Arc::make_mut(&mut self.users).remove(name) {
+            previous
+                .keys
+                .iter()
+                .for_each(|key| drop(Arc::make_mut(&mut self.keys).remove(&key.id)));
+        }
+    }
+
+    pub(super) fn insert_rule(&mut self, row: RuleRow) {
+        self.remove_rule(row.number);
+        Arc::make_mut(&mut self.rules_by_subject).insert((row.rule.subject.clone(), row.number));
+        self.rules.insert(row.number, Arc::new(row));
+    }
+
+    pub(super) fn remove_rule(&mut self, number: u64) {
+        if let Some(row) = self.rules.remove(&number) {
+            Arc::make_mut(&mut self.rules_by_subject).remove(&(row.rule.subject.clone(), number));
         }
     }
 }

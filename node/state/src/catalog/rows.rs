@@ -179,12 +179,12 @@ impl Catalog {
     pub(super) fn put_rule(&mut self, rule: RuleRow, batch: &mut WriteBatch) {
         let row_key = key::access::rule(self.space, rule.number);
         batch.put(Family::State, row_key, codec::encode(VERSION, &rule));
-        self.access_mut().rules.insert(rule.number, Arc::new(rule));
+        self.access_mut().insert_rule(rule);
     }
 
     pub(super) fn remove_rule(&mut self, number: u64, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::access::rule(self.space, number));
-        self.access_mut().rules.remove(&number);
+        self.access_mut().remove_rule(number);
     }
 
     pub(super) fn put_client_quota(&mut self, quota: ClientQuota, batch: &mut WriteBatch) {
@@ -372,8 +372,7 @@ fn load_access(view: &dyn View, space: Space) -> Result<Access, Error> {
         Ok(())
     })?;
     for_each_row(view, key::access::rules(space), |row| {
-        let rule: RuleRow = decode(space, "rule", row)?;
-        access.rules.insert(rule.number, Arc::new(rule));
+        access.insert_rule(decode(space, "rule", row)?);
         Ok(())
     })?;
     for_each_row(view, key::access::client_quotas(space), |row| {

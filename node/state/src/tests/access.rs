@@ -191,6 +191,24 @@ fn adding_a_rule_is_idempotent() {
 }
 
 #[test]
+fn the_rules_of_a_user_are_found_without_those_of_others() {
+    for others in [10, 100] {
+        let mut shard = bootstrapped(FeatureLevel::ACCESS);
+        for name in (0..others).map(|it| format!("ann{it}")).chain(["ann".to_owned()]) {
+            assert_eq!(code(&mut shard, add_user_rule(&name)), 0);
+        }
+        let own = |shard: &Shard| -> Vec<u64> {
+            let access = shard.machine.catalog().unwrap().access();
+            access.rules_of(RuleSubject::User("ann".to_owned())).map(|it| it.number).collect()
+        };
+        let numbers = own(&shard);
+        assert_eq!(numbers.len(), 1);
+        assert_eq!(code(&mut shard, Command::DeleteRule { number: numbers[0] }), 0);
+        assert!(own(&shard).is_empty());
+    }
+}
+
+#[test]
 fn users_require_their_feature_level() {
     let mut shard = bootstrapped(FeatureLevel(3));
     let rejection = shard.apply(create("ann", 1, &[]), &[]).expect_err("the level is too low");

@@ -200,7 +200,7 @@ pub(super) fn add_rule(
     if rule.rights.0 == 0 {
         return Err(Rejection::invalid("rights", "none", "at least one"));
     }
-    if let Some(existing) = access.rules().find(|existing| existing.rule == *rule) {
+    if let Some(existing) = access.rules_of(rule.subject.clone()).find(|it| it.rule == *rule) {
         return Ok(Reply::RuleAdded { number: existing.number, existed: true });
     }
     check_count("rules", access.rules.len(), RULES_MAX)?;

@@ -20,7 +20,7 @@ pub(super) fn raise(
         node.spec.require_level(level)?;
     }
     if current < FeatureLevel::LOCAL_USERS && level >= FeatureLevel::LOCAL_USERS {
-        for user in catalog.access().users.clone().into_values() {
+        for user in catalog.access().users.as_ref().clone().into_values() {
             catalog.put_user(User::clone(&user).with_origin(&cluster), batch);
         }
     }
