@@ -75,17 +75,27 @@ async fn describe(admin: &Admin, group: &str) -> Result<v1::DescribeGroupRespons
     Ok(all)
 }
 
+/// Returns a name that sorts just before all names with this prefix.
+fn name_before(prefix: &str) -> String {
+    let mut name = prefix.to_owned();
+    let previous = name.pop().and_then(|last| ('\0'..last).next_back());
+    name.extend(previous.into_iter().flat_map(|previous| [previous, char::MAX]));
+    name
+}
+
 async fn list(admin: &Admin, prefix: &str, lag: bool, json: bool) -> Result<(), CommandError> {
     let mut groups: Vec<v1::ListedGroup> = Vec::new();
     let mut unresponsive: Vec<u32> = Vec::new();
-    let mut after = String::new();
+    let mut after = name_before(prefix);
     loop {
         let page = admin.list_groups(v1::ListGroupsRequest { after, limit: 0 }).await?;
         unresponsive.extend(page.silent_shards);
         let last = page.groups.last().map(|last| last.group.clone());
         groups.extend(page.groups.into_iter().filter(|one| one.group.starts_with(prefix)));
         match last {
-            Some(last) if page.more => after = last,
+            Some(last) if page.more && (last.as_str() < prefix || last.starts_with(prefix)) => {
+                after = last
+            }
             Some(_) | None => break,
         }
     }
@@ -290,6 +300,15 @@ mod tests {
 
     fn lag(records: Option<u64>, oldest_ms: Option<i64>) -> v1::GroupLag {
         v1::GroupLag { records, oldest_ms, ..Default::default() }
+    }
+
+    #[test]
+    fn a_list_starts_at_its_prefix() {
+        let names = ["a", "bb", "bbz", "bc", "bcd", "bä", "c"];
+        for (prefix, first) in [("", "a"), ("b", "bb"), ("bc", "bc"), ("bä", "bä"), ("c", "c")] {
+            let after = name_before(prefix);
+            assert_eq!(names.into_iter().find(|name| *name > after.as_str()), Some(first));
+        }
     }
 
     #[test]
