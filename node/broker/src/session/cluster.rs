@@ -93,10 +93,11 @@ impl Session {
     #[boxed]
     pub async fn describe_storage(
         &self,
+        topics: Option<BTreeSet<String>>,
     ) -> Result<(Vec<LocalTopicSize>, Option<DiskSpace>), Error> {
         let call = self.caller.start(Verb::DescribeCluster, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
-        let stored = self.services.topics.local_sizes(&visible).await;
+        let stored = self.services.topics.local_sizes(topics, &visible).await;
         let cluster = self.cluster.latest();
         let local = cluster.nodes.iter().find(|node| node.node == self.node());
         call.finish(Ok((stored, local.and_then(|node| node.disk))))

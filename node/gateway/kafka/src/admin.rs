@@ -71,6 +71,8 @@ pub(crate) const APIS: &[ApiEntry] = &[
 
 /// Maximum number of ACLs, filters, credentials or quotas in one request, as in Kafka.
 const ITEMS_MAX: usize = 10_000;
+/// Maximum number of topics that one request changes concurrently, so that they share commits.
+const CONCURRENCY_MAX: usize = 8;
 
 /// The error of a failed admin operation.
 #[derive(Debug, Clone, PartialEq, Eq)]

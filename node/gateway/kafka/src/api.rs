@@ -124,12 +124,15 @@ fn dispatch<A: Api>(call: RequestContext, bytes: &Bytes) -> Result<ResponseFutur
     let is_flexible = A::KEY.request_header_version(version) >= 2;
     let known = version.min(A::CODEC_VERSION_MAX);
     let request = decode::message(bytes, known.max(A::DECODED_VERSION_MIN), is_flexible)?;
+    // A fetch reserves memory when it reads its records.
+    let memory = (A::KEY != ApiKey::Fetch).then(|| call.session.memory());
     let response = A::handle(call, request);
     Ok(Box::pin(async move {
         let response = response.await;
         let mut frame = Frame::new(correlation_id, A::KEY.response_header_version(version));
         match response.write(known, &mut frame) {
-            Ok(expected) => Ok(expected.then(|| frame.finish())),
+            Ok(false) => Ok(None),
+            Ok(true) => Ok(Some(frame.finish().reserved_in(memory.as_ref()))),
             Err(reason) => Err(CloseReason(format!("{:?} version {version}: {reason}", A::KEY))),
         }
     }))

@@ -12,8 +12,8 @@ use kafka_protocol::protocol::buf::ByteBuf;
 /// so few elements is harmless.
 const UNCHECKED_LENGTH_MAX: usize = 4_096;
 /// Maximum number of fields in one request. This bounds memory, because a field can be much larger
-/// decoded than on the wire.
-const READS_MAX: u32 = 1_000_000;
+/// decoded than on the wire. A fetch from 200,000 partitions of 100,000 topics has 1.8 million.
+const READS_MAX: u32 = 2_000_000;
 
 /// Decodes a request body. `compact`: whether `version` is a flexible version, with varint lengths.
 ///
@@ -139,8 +139,11 @@ impl ByteBuf for GuardedBuf {
 #[cfg(test)]
 mod tests {
     use bytes::{BufMut as _, BytesMut};
+    use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
     use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-    use kafka_protocol::messages::{ListOffsetsRequest, MetadataRequest, ProduceRequest};
+    use kafka_protocol::messages::{
+        FetchRequest, ListOffsetsRequest, MetadataRequest, ProduceRequest,
+    };
     use kafka_protocol::protocol::{Encodable, StrBytes};
 
     use super::*;
@@ -179,6 +182,16 @@ mod tests {
         bytes.put_i8(0);
         bytes.put_i32(i32::MAX);
         assert!(message::<ListOffsetsRequest>(&bytes.freeze(), 2, false).is_err());
+    }
+
+    #[test]
+    fn a_fetch_can_name_all_partitions_that_a_cluster_may_have() {
+        let topic = FetchTopic::default()
+            .with_topic(StrBytes::from_string("t".repeat(60)).into())
+            .with_partitions(vec![FetchPartition::default(); 2]);
+        let bytes = encoded(&FetchRequest::default().with_topics(vec![topic; 100_000]), 12);
+        assert!(bytes.len() <= crate::Options::default().request_bytes_max);
+        assert_eq!(message::<FetchRequest>(&bytes, 12, true).unwrap().topics.len(), 100_000);
     }
 
     #[test]

@@ -2,14 +2,27 @@
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut as _, Bytes, BytesMut};
+use kontiki_broker::memory::{Memory, Purpose, Share};
 
 /// Minimum size of a buffer that is added to a response without copying. For smaller ones, a copy
 /// is cheaper.
 const SHARED_BYTES_MIN: usize = 4 << 10;
 /// Length of the size prefix.
 const SIZE_BYTES: usize = 4;
+/// Size from which a response counts toward the memory budget.
+pub(crate) const RESERVED_BYTES_MIN: usize = 64 << 10;
+
+/// Writes an unsigned varint.
+pub(crate) fn put_varint(to: &mut BytesMut, mut number: u32) {
+    while number >= 0x80 {
+        to.put_u8((number & 0x7f) as u8 | 0x80);
+        number >>= 7;
+    }
+    to.put_u8(number as u8);
+}
 
 /// A response frame under construction.
 #[derive(Debug)]
@@ -60,7 +73,7 @@ impl Frame {
             }
         }
         self.parts.push_back(self.tail.freeze());
-        EncodedResponse { parts: self.parts, bytes }
+        EncodedResponse { parts: self.parts, bytes, shares: Vec::new() }
     }
 }
 
@@ -69,6 +82,7 @@ impl Frame {
 pub(crate) struct EncodedResponse {
     parts: VecDeque<Bytes>,
     bytes: usize,
+    shares: Vec<Share>,
 }
 
 impl EncodedResponse {
@@ -81,10 +95,21 @@ impl EncodedResponse {
         frame.finish()
     }
 
+    /// Counts a large response toward the memory budget until it is dropped. If the budget is full,
+    /// responses that their clients have stopped reading are aborted.
+    pub(crate) fn reserved_in(mut self, memory: Option<&Arc<Memory>>) -> Self {
+        if let Some(memory) = memory.filter(|_| self.bytes >= RESERVED_BYTES_MIN) {
+            let share = memory.try_reserve(self.bytes, Purpose::Read);
+            self.shares.push(share.unwrap_or_else(|| memory.force_reserve(self.bytes)));
+        }
+        self
+    }
+
     /// Appends another response.
     pub(crate) fn append(&mut self, mut other: Self) {
         self.parts.append(&mut other.parts);
         self.bytes += other.bytes;
+        self.shares.append(&mut other.shares);
     }
 }
 
@@ -123,6 +148,19 @@ mod tests {
 
     fn all(mut outgoing: EncodedResponse) -> Bytes {
         outgoing.copy_to_bytes(outgoing.remaining())
+    }
+
+    #[test]
+    fn a_large_response_counts_toward_the_budget_until_it_is_dropped() {
+        let memory = Memory::new(kontiki_broker::options::MemoryOptions::default());
+        let mut outgoing = EncodedResponse::default();
+        for bytes in [100, 1 << 20] {
+            let response = EncodedResponse::raw(&vec![0; bytes - SIZE_BYTES]);
+            outgoing.append(response.reserved_in(Some(&memory)));
+        }
+        assert_eq!(memory.used(), 1 << 20);
+        drop(outgoing);
+        assert_eq!(memory.used(), 0);
     }
 
     #[test]

@@ -11,7 +11,7 @@ pub struct Options {
     /// Maximum size of a produce request. As in Kafka, a larger request closes the connection. 1
     /// MiB ..= 1 GiB; default 100 MiB.
     pub produce_bytes_max: usize,
-    /// Maximum size of any request other than produce. 64 KiB ..= 64 MiB; default 4 MiB.
+    /// Maximum size of any request other than produce. 64 KiB ..= 64 MiB; default 16 MiB.
     pub request_bytes_max: usize,
     /// Maximum in-flight requests per connection. At the limit, the node stops reading from the
     /// connection. 1 ..= 1,024; default 128.
@@ -38,7 +38,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             produce_bytes_max: 100 << 20,
-            request_bytes_max: 4 << 20,
+            request_bytes_max: 16 << 20,
             unanswered_max: 128,
             unanswered_bytes_max: 32 << 20,
             idle_ms: 600_000,

@@ -13,4 +13,5 @@ mod node;
 mod quotas;
 mod records;
 mod scram;
+mod sizes;
 mod transactions;

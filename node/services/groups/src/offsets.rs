@@ -13,7 +13,7 @@ use kontiki_storage::id::{ShardId, TopicId};
 use tokio::time::timeout_at;
 
 use crate::Groups;
-use crate::coordinator::{Committer, TopicPartition};
+use crate::coordinator::{Committer, Partitions, TopicPartition};
 use crate::error::subscribed_to;
 use crate::request::{Commit, DeleteOffsets, DeleteUnsubscribed, GetOffsets, GroupOperation};
 
@@ -111,9 +111,17 @@ pub trait CommitOrder: Send {
     fn must_repeat(&mut self, has_failed: bool) -> BoxFuture<'_, bool>;
 }
 
+/// Splits items into parts that fit into one write. No items make one empty part, because the
+/// coordinator must still check the request.
+fn split<T: Clone>(items: &[T]) -> Vec<Vec<T>> {
+    let parts = items.chunks(OFFSETS_MAX).chain(items.is_empty().then_some(items));
+    parts.map(<[T]>::to_vec).collect()
+}
+
 impl Groups {
     /// Like [`commit`](Self::commit) with forwarding. On the group's coordinator, it does not wait
-    /// for the connection's earlier commits before it is proposed.
+    /// for the connection's earlier commits before it is proposed. Offsets beyond
+    /// [`OFFSETS_MAX`] go into further writes, so an error can leave the first ones committed.
     ///
     /// # Errors
     /// As [`commit`](Self::commit).
@@ -126,11 +134,13 @@ impl Groups {
         mut order: Box<dyn CommitOrder>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let mut commits = Vec::with_capacity(offsets.len());
-        let resolved = self.resolve_offsets(offsets)?.into_iter();
-        let outcomes = resolved.map(|one| one.map(|commit| commits.push(commit))).collect();
+        let resolve = |offset: Offset| self.resolve_offset(offset).map(|it| commits.push(it));
+        let outcomes = offsets.into_iter().map(resolve).collect();
         let operation = GroupOperation::Commit { by: by.clone(), offsets: commits.clone() };
         let mut is_stored = false;
-        if let Some(response) = self.try_enqueue(group, operation) {
+        if commits.len() <= OFFSETS_MAX
+            && let Some(response) = self.try_enqueue(group, operation)
+        {
             order.start_next();
             let response = timeout_at(self.node.default_deadline(), response).await;
             let response =
@@ -138,7 +148,9 @@ impl Groups {
             is_stored = matches!(response, Ok(Ok(_)));
         }
         if order.must_repeat(!is_stored).await {
-            self.call_leader(group, Commit(by, commits), Routing::Forward).await?;
+            for part in split(&commits) {
+                self.call_leader(group, Commit(by.clone(), part), Routing::Forward).await?;
+            }
         }
         Ok(outcomes)
     }
@@ -296,8 +308,12 @@ impl Groups {
             return self.delete_offsets(group, partitions, routing).await;
         }
         let resolved = self.locate_partitions(&partitions);
-        let existing = resolved.iter().flatten().copied().collect();
-        let subscribed = self.call_leader(group, DeleteUnsubscribed(existing), routing).await?;
+        let existing: Vec<TopicPartition> = resolved.iter().flatten().copied().collect();
+        let mut subscribed = Partitions::default();
+        for part in split(&existing) {
+            let kept = self.call_leader(group, DeleteUnsubscribed(part), routing).await?;
+            subscribed.0.extend(kept.0);
+        }
         let outcomes = resolved.into_iter().zip(partitions).map(|(at, (topic, _))| {
             if subscribed.0.contains(&at?) { Err(subscribed_to(group, &topic)) } else { Ok(()) }
         });

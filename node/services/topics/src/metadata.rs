@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use kontiki_state::catalog::{Catalog, NodeSpec, NodeState, PartitionPlacement, Topic};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId, TopicId};
 
-use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind};
 
 use crate::{TopicVisibility, Topics};
@@ -13,12 +12,14 @@ use crate::{TopicVisibility, Topics};
 /// Selects the topics of a metadata request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TopicSelector {
-    /// Topics by name; at most [`kontiki_shards::options::bounds::TOPICS_MAX`].
+    /// Topics by name.
     ByName(Vec<String>),
-    /// Topics by id; at most [`kontiki_shards::options::bounds::TOPICS_MAX`].
+    /// Topics by id.
     ById(Vec<u64>),
-    /// All topics.
+    /// All topics and queues.
     All,
+    /// All topics, without queues.
+    WithoutQueues,
     /// One page of topics, sorted by name.
     After {
         /// The page starts with the first topic whose name sorts after this one.
@@ -170,6 +171,10 @@ fn topics(
             let all = catalog.active_topics().filter(is_visible);
             all.map(|topic| topic_info(topic, shards)).collect()
         }
+        TopicSelector::WithoutQueues => {
+            let all = catalog.active_topics().filter(|it| it.queue.is_none()).filter(is_visible);
+            all.map(|topic| topic_info(topic, shards)).collect()
+        }
         TopicSelector::After { name, partitions_max } => {
             let mut rest = catalog.active_topics_after(&name).filter(is_visible).peekable();
             let (mut page, mut partitions) = (Vec::new(), 0);
@@ -212,24 +217,15 @@ impl Topics {
     /// to advertise for each node; a node without one is omitted.
     ///
     /// # Errors
-    /// The cluster is not bootstrapped, the catalog is stale, or too many topics are requested.
+    /// The cluster is not bootstrapped, or the catalog is stale.
     pub fn metadata(
         &self,
         selector: TopicSelector,
         address: impl Fn(&NodeSpec) -> Option<String>,
         visibility: &TopicVisibility,
     ) -> Result<Metadata, Error> {
-        let named = match &selector {
-            TopicSelector::ByName(names) => names.len(),
-            TopicSelector::ById(ids) => ids.len(),
-            TopicSelector::All | TopicSelector::After { .. } => 0,
-        };
-        if named > bounds::TOPICS_MAX {
-            let expected = format!("at most {}", bounds::TOPICS_MAX);
-            return Err(Error::invalid("number of topics", named, &expected));
-        }
         let shards = self.shard_infos();
-        if matches!(selector, TopicSelector::All | TopicSelector::After { .. }) {
+        if !matches!(selector, TopicSelector::ByName(_) | TopicSelector::ById(_)) {
             self.node.catalog.require_current()?;
         }
         let is_current = self.node.catalog.is_current();

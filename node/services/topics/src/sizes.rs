@@ -1,6 +1,6 @@
 //! Reads the offsets and sizes of partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Response, Size, call};
@@ -80,13 +80,20 @@ pub struct LocalTopicSize {
 }
 
 impl Topics {
-    /// Returns the local sizes of all topics that pass `filter`, sorted by name. Excludes queues.
+    /// Returns the local sizes of the named topics, or else of all, if they pass `filter`. They are
+    /// sorted by name, and exclude queues.
     #[boxed]
-    pub async fn local_sizes(&self, filter: &NameFilter) -> Vec<LocalTopicSize> {
+    pub async fn local_sizes(
+        &self,
+        names: Option<BTreeSet<String>>,
+        filter: &NameFilter,
+    ) -> Vec<LocalTopicSize> {
         let is_selected = |topic: &&Topic| topic.queue.is_none() && filter.allows(&topic.name);
         let placements: Vec<(String, Vec<PartitionPlacement>)> =
             self.node.catalog.read(|catalog| {
-                let topics = catalog.active_topics().filter(is_selected);
+                let topics = names.iter().flatten().filter_map(|name| catalog.topic_named(name));
+                let all = names.is_none().then(|| catalog.active_topics());
+                let topics = topics.chain(all.into_iter().flatten()).filter(is_selected);
                 topics.map(|topic| (topic.name.clone(), topic.partitions.clone())).collect()
             });
         let mut replicas = BTreeMap::new();

@@ -64,6 +64,11 @@ async fn invalid_topic_names_and_settings_are_rejected() {
         }
         let response = topics.create_topic(create("many", 10_001, &[])).await;
         assert_rejected("10,001 partitions", response, ErrorKind::Invalid, &["partitions"]);
+        let names = vec![TOPIC.to_owned(); 10_001];
+        let request = v1::MetadataRequest { topics: names, ..Default::default() };
+        let mut log = api.log();
+        let response = log.metadata(request).await;
+        assert_rejected("10,001 topics", response, ErrorKind::Invalid, &["topics", "10000"]);
         for (name, value) in [
             ("retention_ms", "soon"),
             ("retention_ms", "-2"),

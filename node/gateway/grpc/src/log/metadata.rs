@@ -2,6 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::metadata::{Metadata, PartitionInfo, TopicInfo, TopicSelector};
+use kontiki_broker::options::bounds;
 use kontiki_proto::latest as v1;
 
 use crate::{Service, size};
@@ -14,6 +15,10 @@ pub(super) async fn metadata(
     service: &Service,
     request: v1::MetadataRequest,
 ) -> Result<v1::MetadataResponse, Error> {
+    if !request.all_topics && request.topics.len() > bounds::TOPICS_MAX {
+        let expected = format!("at most {}", bounds::TOPICS_MAX);
+        return Err(Error::invalid("number of topics", request.topics.len(), &expected));
+    }
     let (pages, bytes_max) = (request.pages, service.options.answer_bytes_max);
     let selection = select_topics(request, bytes_max / PARTITION_BYTES);
     let found = service.session.metadata(selection)?;

@@ -1,5 +1,6 @@
 //! `CreatePartitions`: adds partitions to existing topics.
 
+use futures_util::{StreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -8,7 +9,7 @@ use kontiki_broker::Code;
 use kontiki_broker::metadata::TopicSelector;
 
 use super::placement::Placement;
-use super::{AdminError, distinct, error_fields};
+use super::{AdminError, CONCURRENCY_MAX, distinct, error_fields};
 use crate::api::{Api, RequestContext};
 
 pub(crate) struct CreatePartitions;
@@ -23,17 +24,19 @@ impl Api for CreatePartitions {
         call: RequestContext,
         request: CreatePartitionsRequest,
     ) -> CreatePartitionsResponse {
-        let mut results = Vec::with_capacity(request.topics.len());
-        for (topic, is_repeated) in distinct(request.topics, |topic| topic.name.clone()) {
+        let (call, validate_only) = (&call, request.validate_only);
+        let topics = distinct(request.topics, |topic| topic.name.clone());
+        let results = stream::iter(topics).map(|(topic, is_repeated)| async move {
             let added = if is_repeated {
                 Err(AdminError::duplicate_topic())
             } else {
-                add(&call, &topic, request.validate_only).await
+                add(call, &topic, validate_only).await
             };
             let (code, reason) = error_fields(&added);
             let result = CreatePartitionsTopicResult::default().with_name(topic.name);
-            results.push(result.with_error_code(code).with_error_message(reason));
-        }
+            result.with_error_code(code).with_error_message(reason)
+        });
+        let results: Vec<_> = results.buffered(CONCURRENCY_MAX).collect().await;
         CreatePartitionsResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
             .with_results(results)

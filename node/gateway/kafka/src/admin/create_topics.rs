@@ -14,13 +14,11 @@ use kontiki_broker::topics::{NewTopic, settings};
 use super::configs::changes::{ConfigChange, SettingChanges};
 use super::configs::entry::{self, ConfigEntry};
 use super::placement::Placement;
-use super::{AdminError, distinct, error_fields};
+use super::{AdminError, CONCURRENCY_MAX, distinct, error_fields};
 use crate::api::{Api, RequestContext, WriteResponse};
 use crate::frame::Frame;
 use crate::groups::text;
 
-/// Maximum number of topics that one request creates concurrently.
-const CONCURRENCY_MAX: usize = 8;
 /// The errors that depend only on a topic's name, and take precedence over all others.
 const NAME_ERRORS: [ResponseError; 3] = [
     ResponseError::TopicAuthorizationFailed,

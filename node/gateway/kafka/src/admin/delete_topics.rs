@@ -1,5 +1,6 @@
 //! `DeleteTopics`: deletes topics by name or, in newer versions, by ID.
 
+use futures_util::{StreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -8,7 +9,7 @@ use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::metadata::TopicSelector;
 
 use super::placement::Placement;
-use super::{AdminError, distinct, error_fields};
+use super::{AdminError, CONCURRENCY_MAX, distinct, error_fields};
 use crate::api::{Api, RequestContext};
 use crate::groups::text;
 
@@ -23,23 +24,24 @@ impl Api for DeleteTopics {
     async fn handle(call: RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
         let named = request.topic_names.into_iter();
         let named = named.map(|name| DeleteTopicState::default().with_name(Some(name)));
-        let mut responses = Vec::new();
+        let call = &call;
         let topics = named.chain(request.topics).enumerate().collect();
         // As in Kafka, an entry that names no single topic repeats no other.
         let key = |(at, it): &(usize, DeleteTopicState)| {
             let is_invalid = it.name.is_some() != it.topic_id.is_nil();
             (it.name.clone(), it.topic_id, is_invalid.then_some(*at))
         };
-        for ((_, topic), is_repeated) in distinct(topics, key) {
+        let topics = distinct(topics, key);
+        let results = stream::iter(topics).map(|((_, topic), is_repeated)| async move {
             let found = match (&topic.name, topic.topic_id.is_nil()) {
                 _ if is_repeated => Err(AdminError::duplicate_topic()),
                 (Some(name), true) => Ok(name.clone()),
-                (None, false) => resolve_topic_id(&call, topic.topic_id),
+                (None, false) => resolve_topic_id(call, topic.topic_id),
                 (Some(_), false) | (None, true) => {
                     Err(AdminError::invalid_request("specify either the topic's name or its id"))
                 }
             };
-            let id = found.as_ref().ok().and_then(|name| topic_id(&call, name));
+            let id = found.as_ref().ok().and_then(|name| topic_id(call, name));
             let deleted = match &found {
                 Ok(name) => call.session.delete_topic(name).await.map_err(AdminError::of_topic),
                 Err(rejection) => Err(rejection.clone()),
@@ -49,8 +51,10 @@ impl Api for DeleteTopics {
                 .with_name(found.ok().or(topic.name))
                 .with_topic_id(id.unwrap_or(topic.topic_id))
                 .with_error_code(code);
-            responses.push(result.with_error_message(reason));
-        }
+            result.with_error_message(reason)
+        });
+        let responses: Vec<DeletableTopicResult> =
+            results.buffered(CONCURRENCY_MAX).collect().await;
         let deleted = responses.iter().filter(|it| it.error_code == 0);
         *call.connection.deleted_topics() =
             deleted.filter_map(|it| Some(it.name.as_ref()?.to_string())).collect();

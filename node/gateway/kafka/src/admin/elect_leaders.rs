@@ -81,8 +81,8 @@ fn find(
 ) -> Result<Vec<RequestedPartition>, AdminError> {
     authorize_cluster_change(session, "transfer_leadership")?;
     let Some(topics) = &request.topic_partitions else {
-        let all = session.metadata(TopicSelector::All).map_err(AdminError::of_cluster)?.topics;
-        let all = all.into_iter().filter(|topic| !topic.is_queue).flat_map(|topic| {
+        let all = session.metadata(TopicSelector::WithoutQueues).map_err(AdminError::of_cluster)?;
+        let all = all.topics.into_iter().flat_map(|topic| {
             let (id, partitions) = topic.outcome.unwrap_or_default();
             let name = topic.topic;
             partitions

@@ -51,14 +51,14 @@ async fn find(
     if moving.is_empty() {
         return Ok(Vec::new());
     }
-    let topics = session.metadata(TopicSelector::All).map_err(AdminError::of_cluster)?.topics;
-    let result = topics.into_iter().filter(|topic| !topic.is_queue).filter_map(|topic| {
-        let numbers = match requested {
-            Some(requested) => Some(requested.iter().find(|one| *one.name.0 == topic.topic)?),
-            None => None,
-        };
-        let is_requested =
-            |number: i32| numbers.is_none_or(|n| n.partition_indexes.contains(&number));
+    let mut numbers: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
+    for topic in requested.unwrap_or_default() {
+        numbers.entry(topic.name.to_string()).or_default().extend(&topic.partition_indexes);
+    }
+    let found = session.metadata(TopicSelector::WithoutQueues).map_err(AdminError::of_cluster)?;
+    let result = found.topics.into_iter().filter_map(|topic| {
+        let numbers = if requested.is_some() { Some(numbers.get(&topic.topic)?) } else { None };
+        let is_requested = |number: i32| numbers.is_none_or(|it| it.contains(&number));
         topic_reassignment(topic, &moving, is_requested)
     });
     Ok(result.collect())

@@ -30,13 +30,14 @@ impl Api for DescribeLogDirs {
         request: DescribeLogDirsRequest,
     ) -> DescribeLogDirsResponse {
         let response = DescribeLogDirsResponse::default().with_throttle_time_ms(call.throttle_ms);
-        let (stored, space) = match call.session.describe_storage().await {
+        let requested = request.topics.map(PartitionFilter::of);
+        let names = requested.as_ref().map(|it| it.0.keys().cloned().collect());
+        let (stored, space) = match call.session.describe_storage(names).await {
             Ok(found) => found,
             Err(error) => {
                 return response.with_error_code(code(&error, ResourceKind::Cluster).code());
             }
         };
-        let requested = request.topics.map(PartitionFilter::of);
         let topics =
             stored.into_iter().filter_map(|topic| describe_topic(topic, requested.as_ref()));
         let log_dir = DescribeLogDirsResult::default()

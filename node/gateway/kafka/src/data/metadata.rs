@@ -104,10 +104,8 @@ async fn load_metadata(
     let session = &call.session;
     let requested = RequestedTopics::of(call.version, request.topics.as_deref());
     if requested.all {
-        let mut found = session.metadata(TopicSelector::All)?;
         // Hide queues, or clients would try to consume them as topics.
-        found.topics.retain(|topic| !topic.is_queue);
-        return Ok((found, Vec::new()));
+        return Ok((session.metadata(TopicSelector::WithoutQueues)?, Vec::new()));
     }
     let mut found = session.metadata(TopicSelector::ByName(requested.names))?;
     if (call.version < 4 || request.allow_auto_topic_creation) && call.options.create_topics {

@@ -132,7 +132,7 @@ async fn a_bad_request_closes_only_its_own_connection() {
     }
     // An oversized request is rejected before its body is sent.
     let mut client = node.connect().await;
-    let head = [&(5_i32 << 20).to_be_bytes()[..], &metadata].concat();
+    let head = [&(17_i32 << 20).to_be_bytes()[..], &metadata].concat();
     tokio::io::AsyncWriteExt::write_all(&mut client.stream, &head)
         .await
         .expect("the write succeeds");

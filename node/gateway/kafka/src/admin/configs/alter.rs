@@ -1,7 +1,8 @@
 //! `AlterConfigs`: sets the listed configs and resets all others to their defaults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::{StreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse, ApiKey};
@@ -12,7 +13,7 @@ use kontiki_broker::configs::{ConfigChanges, ConfigResource};
 use super::changes::{ConfigChange, SettingChanges};
 use super::{dynamic, entry, node, resource};
 use crate::admin::placement::Placement;
-use crate::admin::{AdminError, error_fields};
+use crate::admin::{AdminError, CONCURRENCY_MAX, error_fields};
 use crate::api::{Api, RequestContext};
 
 pub(crate) struct AlterConfigs;
@@ -24,8 +25,9 @@ impl Api for AlterConfigs {
     type Response = AlterConfigsResponse;
 
     async fn handle(call: RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
-        let mut responses = Vec::with_capacity(request.resources.len());
-        for resource in request.resources {
+        let (call, validate_only) = (&call, request.validate_only);
+        let limit = concurrency(request.resources.iter().map(|it| it.resource_name.as_str()));
+        let responses = stream::iter(request.resources).map(|resource| async move {
             let requested = resource.configs.iter().map(|config| {
                 let change =
                     config.value.as_ref().map_or(ConfigChange::Reset, |it| ConfigChange::Set(it));
@@ -35,19 +37,26 @@ impl Api for AlterConfigs {
                 kind: resource.resource_type,
                 name: &resource.resource_name,
                 unlisted: UnlistedConfigs::Reset,
-                validate_only: request.validate_only,
+                validate_only,
             };
-            let (code, reason) = error_fields(&alter.apply(&call, requested.collect()).await);
+            let (code, reason) = error_fields(&alter.apply(call, requested.collect()).await);
             let response = AlterConfigsResourceResponse::default()
                 .with_error_code(code)
                 .with_error_message(reason)
                 .with_resource_type(resource.resource_type);
-            responses.push(response.with_resource_name(resource.resource_name));
-        }
+            response.with_resource_name(resource.resource_name)
+        });
+        let responses: Vec<_> = responses.buffered(limit).collect().await;
         AlterConfigsResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
             .with_responses(responses)
     }
+}
+
+/// Returns how many resources can be changed at a time. Changes of one resource keep their order.
+pub(super) fn concurrency<'a>(mut names: impl Iterator<Item = &'a str>) -> usize {
+    let mut seen = BTreeSet::new();
+    if names.all(|name| seen.insert(name)) { CONCURRENCY_MAX } else { 1 }
 }
 
 /// Treatment of the configs that a request does not list.
@@ -200,4 +209,15 @@ fn authorize(
         call.session.audit_denial(verb, kind.name(), name);
     }
     permitted.map_err(|error| AdminError::of(&error, kind))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_distinct_resources_are_changed_concurrently() {
+        assert_eq!(concurrency(["a", "b", "c"].into_iter()), CONCURRENCY_MAX);
+        assert_eq!(concurrency(["a", "b", "a"].into_iter()), 1);
+    }
 }

@@ -1,5 +1,6 @@
 //! `IncrementalAlterConfigs`: changes the listed configs and keeps all others.
 
+use futures_util::{StreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -9,7 +10,7 @@ use kafka_protocol::messages::{
     ApiKey, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-use super::alter::{ConfigAlteration, UnlistedConfigs};
+use super::alter::{ConfigAlteration, UnlistedConfigs, concurrency};
 use super::changes::ConfigChange;
 use crate::admin::{AdminError, error_fields};
 use crate::api::{Api, RequestContext};
@@ -26,16 +27,17 @@ impl Api for IncrementalAlterConfigs {
         call: RequestContext,
         request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
-        let mut responses = Vec::with_capacity(request.resources.len());
-        for resource in request.resources {
-            let (code, reason) =
-                error_fields(&alter(&call, &resource, request.validate_only).await);
+        let (call, validate_only) = (&call, request.validate_only);
+        let limit = concurrency(request.resources.iter().map(|it| it.resource_name.as_str()));
+        let responses = stream::iter(request.resources).map(|resource| async move {
+            let (code, reason) = error_fields(&alter(call, &resource, validate_only).await);
             let response = AlterConfigsResourceResponse::default()
                 .with_error_code(code)
                 .with_error_message(reason)
                 .with_resource_type(resource.resource_type);
-            responses.push(response.with_resource_name(resource.resource_name));
-        }
+            response.with_resource_name(resource.resource_name)
+        });
+        let responses: Vec<_> = responses.buffered(limit).collect().await;
         IncrementalAlterConfigsResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
             .with_responses(responses)

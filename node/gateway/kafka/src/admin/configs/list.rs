@@ -35,12 +35,12 @@ impl Api for ListConfigResources {
         if !request.resource_types.iter().all(|kind| RESOURCE_TYPES.contains(kind)) {
             return response.with_error_code(ResponseError::UnsupportedVersion.code());
         }
-        let found = call.session.metadata(TopicSelector::All).map_err(AdminError::of_cluster);
+        let found =
+            call.session.metadata(TopicSelector::WithoutQueues).map_err(AdminError::of_cluster);
         let (code, _) = error_fields(&found);
         let response = response.with_error_code(code);
         let Ok(found) = found else { return response };
-        let topics = found.topics.into_iter().filter(|topic| !topic.is_queue);
-        let topics = topics.map(|topic| (resource::TOPIC, topic.topic));
+        let topics = found.topics.into_iter().map(|topic| (resource::TOPIC, topic.topic));
         let nodes = found.nodes.into_iter().map(|node| (resource::NODE, node.node.to_string()));
         let requested = request.resource_types;
         let groups = call.session.configured_groups().into_iter().map(|it| (resource::GROUP, it));

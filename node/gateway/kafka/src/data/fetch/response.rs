@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::super::leaders::Endpoint;
 use super::IDS_SINCE;
 use crate::api::WriteResponse;
-use crate::frame::Frame;
+use crate::frame::{Frame, put_varint};
 
 /// The first flexible version, with varint lengths and tagged fields.
 const COMPACT_SINCE: i16 = 12;
@@ -115,15 +115,6 @@ impl Encoding {
             to.put(bytes);
         }
     }
-}
-
-/// Writes an unsigned varint.
-fn put_varint(to: &mut BytesMut, mut number: u32) {
-    while number >= 0x80 {
-        to.put_u8((number & 0x7f) as u8 | 0x80);
-        number >>= 7;
-    }
-    to.put_u8(number as u8);
 }
 
 impl WriteResponse for FetchResult {
