@@ -132,6 +132,10 @@ test-kubernetes: ## Test the chart on a real cluster; CONTEXT=NAME IMAGE=NAME:TA
 bench: build ## Run a short version of each benchmark; SAVE=yes updates node/bench/RESULTS.md
 	@$(RELEASE) scripts/bench $(if $(SAVE),--save)
 
+.PHONY: bench-limits
+bench-limits: build ## Measure a cluster that is filled to its limits; ARGS=--help lists the options
+	@$(RELEASE) scripts/limits $(ARGS)
+
 .PHONY: compare
 compare: build ## Measure Kontiki beside Kafka, RabbitMQ and NATS; ARGS=--help lists the options
 	@scripts/prepare lint
