@@ -45,7 +45,6 @@ pub(crate) async fn run(node: Weak<NodeInner>) {
             retained += purge(&node, shard, retention, leaders, erasure.purge_target(shard)).await;
         }
         node.0.metrics.catch_up_entries.set(retained);
-        update_metrics(&node, &shards);
         if round == DISCARD_ROUNDS {
             discard_stale(&node);
         }
@@ -71,6 +70,15 @@ fn new_compactor(node: &RaftNode) -> Compactor {
         staging.accounting.clone(),
         node.0.options.compaction.clone(),
     )
+}
+
+/// Updates the gauges in a task of its own, because maintenance waits for the disk.
+pub(crate) async fn run_metrics(node: Weak<NodeInner>) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let Some(node) = node.upgrade().map(RaftNode) else { return };
+        update_metrics(&node, &node.shards());
+    }
 }
 
 fn update_metrics(node: &RaftNode, shards: &[Shard]) {

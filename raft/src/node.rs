@@ -299,6 +299,7 @@ impl RaftNode {
             }
         }
         inner.supervisor.spawn(crate::maintenance::run(Arc::downgrade(&self.0)));
+        inner.supervisor.spawn(crate::maintenance::run_metrics(Arc::downgrade(&self.0)));
         inner.supervisor.spawn(disk::run(Arc::downgrade(&self.0)));
         inner.supervisor.spawn(damage::run(inner.damage.clone(), Arc::downgrade(&self.0)));
         inner.supervisor.spawn(crate::scrub::run(Arc::downgrade(&self.0)));

@@ -1,15 +1,16 @@
 //! Consumer lag metrics for the groups whose shards this node leads.
 //!
 //! Committed offsets are local, but most end offsets must be requested from other nodes. Lag is
-//! therefore computed periodically, using at most 2% of a core. Only groups that have members, were
-//! [recently used](crate::recent) or already have a lag metric are included.
+//! therefore computed periodically, and less often with many partitions. Only groups that have
+//! members, were [recently used](crate::recent) or already have a lag metric are included.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use kontiki_log::{LAG_AGE_MAX, lag_interval};
 use kontiki_raft::Shard;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, is_ready_leader};
@@ -24,16 +25,15 @@ use tokio::time::Instant;
 
 use crate::Groups;
 use crate::coordinator::{Coordinator, Limits};
-use crate::offsets::Position;
+use crate::offsets::{Lag, Position};
 use crate::recent::used_ms;
 
-/// Minimum interval between two recomputations of the lag of all groups.
-const INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// Each group with members adds this much to the minimum interval between lag recomputations.
-const INTERVAL_PER_GROUP: Duration = Duration::from_millis(30);
-/// To limit the load, each request for end offsets is followed by a pause this many times as long
-/// as the request took.
-const PAUSE_FACTOR: u32 = 50;
+/// A group with members lengthens the interval as much as this many partitions.
+const GROUP_WEIGHT: usize = 6;
+/// Limits the time by which an unavailable partition delays the lag of other groups.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A measurement stands in for a failed one up to this age, so that an election restarts no alert.
+const FALLBACK_AGE_MAX: Duration = Duration::from_secs(30);
 /// Number of groups to read before yielding to other tasks.
 const GROUPS_PER_YIELD: usize = 100;
 /// One in this many lag metrics is reserved for groups that have lag but no members, whose
@@ -44,8 +44,10 @@ const RESERVED_DIVISOR: usize = 10;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct GroupLag {
     records: u64,
-    /// Append time of the oldest unread record, in milliseconds since the Unix epoch.
-    oldest_ms: Option<i64>,
+    /// Age of the oldest unread record when the lag was measured.
+    age_ms: u64,
+    /// The time at which the committed offsets were read.
+    measured_at: Option<Instant>,
     /// Whether the lag is incomplete because a partition leader did not respond.
     unknown: bool,
     has_members: bool,
@@ -55,7 +57,24 @@ struct GroupLag {
     used_ms: i64,
 }
 
-type LagsByGroup = BTreeMap<(ShardId, String), GroupLag>;
+impl GroupLag {
+    fn is_newer_than(&self, age: Duration) -> bool {
+        self.measured_at.is_some_and(|at| at.elapsed() < age)
+    }
+}
+
+type GroupKey = (ShardId, String);
+type LagsByGroup = BTreeMap<GroupKey, GroupLag>;
+
+/// One measurement of all groups. The groups of different shards share their requests.
+#[derive(Default)]
+struct Round<'a> {
+    found: LagsByGroup,
+    /// The positions whose lag is not yet part of `found`.
+    pending: Vec<(&'a GroupKey, Position)>,
+    /// Number of positions that were measured.
+    measured: usize,
+}
 
 /// The most recently computed lag of the consumer groups.
 #[derive(Debug, Default)]
@@ -67,10 +86,14 @@ pub(crate) struct LagCache {
     pub(crate) refresh: Notify,
 }
 
+impl LagCache {
+    fn lock(&self) -> MutexGuard<'_, (LagsByGroup, usize)> {
+        self.exported.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Recomputes the lag of groups periodically. Never returns.
 pub(crate) async fn run(groups: &Arc<Groups>) {
-    let interval =
-        INTERVAL_MIN.min(Duration::from_millis(groups.node.options.timers.expiry_check_ms));
     let max = groups.node.options.groups.gauges_max;
     // The groups whose lag was exported last time. They are rechecked even if they are inactive, so
     // that a lagging group keeps its metric.
@@ -79,23 +102,32 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
         let mut names: BTreeSet<(ShardId, String)> = groups.active_groups().into_iter().collect();
         names.extend(groups.recent.latest());
         names.extend(candidates.iter().cloned());
-        let names = &names;
-        let by_shard = groups.node.for_each_led_shard(|shard| async move {
-            collect_shard(groups, &shard, names).await.unwrap_or_else(|error| {
-                tracing::debug!(shard = %shard.id(), %error, "failed to compute group lag for \
-                     shard");
-                LagsByGroup::new()
-            })
-        });
-        let found: LagsByGroup = by_shard.await.into_values().flatten().collect();
+        let mut round = Round::default();
+        for shard in groups.node.maintained_shards() {
+            if let Err(error) = Box::pin(collect_shard(groups, &shard, &names, &mut round)).await {
+                tracing::debug!(shard = %shard.id(), %error, "failed to read the groups of shard");
+            }
+        }
+        Box::pin(add_partition_lags(groups, &mut round)).await;
+        let Round { mut found, measured, .. } = round;
         let active = found.values().filter(|one| one.has_members).count();
-        let pause = interval.max(INTERVAL_PER_GROUP * u32::try_from(active).unwrap_or(u32::MAX));
+        let pause = lag_interval(&groups.node, measured + active * GROUP_WEIGHT);
+        fall_back(&mut found, &groups.lags.lock().0);
         candidates.retain(|key| found.get(key).is_some_and(|one| one.unknown));
         let exported = select(found, max);
         candidates = candidates.into_iter().take(max).chain(exported.keys().cloned()).collect();
         let omitted = groups.recent.count().saturating_sub(exported.len());
-        *groups.lags.exported.lock().unwrap_or_else(PoisonError::into_inner) = (exported, omitted);
+        *groups.lags.lock() = (exported, omitted);
         let _ = tokio::time::timeout(pause, groups.lags.refresh.notified()).await;
+    }
+}
+
+/// Replaces each unknown lag with the group's previous one, if that is recent.
+fn fall_back(found: &mut LagsByGroup, previous: &LagsByGroup) {
+    for (key, lag) in found.iter_mut().filter(|(_, lag)| lag.unknown) {
+        if let Some(before) = previous.get(key).filter(|it| it.is_newer_than(FALLBACK_AGE_MAX)) {
+            *lag = *before;
+        }
     }
 }
 
@@ -115,15 +147,16 @@ fn select(found: LagsByGroup, max: usize) -> LagsByGroup {
     active.into_iter().chain(crashed).chain(idle).take(max).collect()
 }
 
-async fn collect_shard(
+async fn collect_shard<'a>(
     groups: &Groups,
     shard: &Shard,
-    names: &BTreeSet<(ShardId, String)>,
-) -> Result<LagsByGroup, Error> {
-    let mut positions: Vec<(&String, Position)> = Vec::new();
-    let (id, mut found) = (shard.id(), LagsByGroup::new());
-    let names: Vec<&String> = names.iter().filter(|key| key.0 == id).map(|key| &key.1).collect();
-    for (number, name) in (1_usize..).zip(names) {
+    names: &'a BTreeSet<GroupKey>,
+    round: &mut Round<'a>,
+) -> Result<(), Error> {
+    let id = shard.id();
+    let keys: Vec<&GroupKey> = names.iter().filter(|key| key.0 == id).collect();
+    for (number, key) in (1_usize..).zip(keys) {
+        let name = &key.1;
         if number.is_multiple_of(GROUPS_PER_YIELD) {
             tokio::task::yield_now().await;
         }
@@ -133,8 +166,9 @@ async fn collect_shard(
             (head, members, read::all_committed(view.as_ref(), space, name)?)
         };
         let (has_members, used_ms) = (head.members > 0, used_ms(&head, &committed));
-        let had_members = head.epoch > 0;
-        let lag = GroupLag { has_members, had_members, used_ms, ..GroupLag::default() };
+        let (had_members, measured_at) = (head.epoch > 0, Some(Instant::now()));
+        let lag =
+            GroupLag { measured_at, has_members, had_members, used_ms, ..GroupLag::default() };
         let mut named = groups.with_topic_names(committed);
         // Normally, lag covers only partitions with a committed offset: in the others, the group
         // may have skipped old records on purpose. If it has no commits at all or no members, count
@@ -149,39 +183,31 @@ async fn collect_shard(
         if named.is_empty() {
             continue;
         }
-        found.insert((id, name.clone()), lag);
+        round.found.insert(key.clone(), lag);
         for position in named {
-            positions.push((name, position));
-        }
-        while positions.len() >= bounds::PARTITIONS_MAX {
-            let chunk = positions.drain(..bounds::PARTITIONS_MAX).collect();
-            add_partition_lags(groups, id, chunk, &mut found).await?;
+            round.pending.push((key, position));
+            if round.pending.len() == bounds::PARTITIONS_MAX {
+                add_partition_lags(groups, round).await;
+            }
         }
     }
-    if !positions.is_empty() {
-        add_partition_lags(groups, id, positions, &mut found).await?;
-    }
-    Ok(found)
+    Ok(())
 }
 
-/// Adds the lag of these partitions to their groups' totals.
-async fn add_partition_lags(
-    groups: &Groups,
-    shard: ShardId,
-    positions: Vec<(&String, Position)>,
-    found: &mut LagsByGroup,
-) -> Result<(), Error> {
-    let started = Instant::now();
-    let (names, positions): (Vec<&String>, Vec<Position>) = positions.into_iter().unzip();
-    let lags = groups.lags(positions).await?;
-    for (group, partition) in names.into_iter().zip(lags) {
-        let lag = found.entry((shard, group.clone())).or_default();
-        lag.unknown |= partition.records().is_none();
-        lag.records += partition.records().unwrap_or(0);
-        lag.oldest_ms = lag.oldest_ms.into_iter().chain(partition.oldest_ms).min();
+/// Adds the lag of the pending positions to their groups' totals.
+async fn add_partition_lags(groups: &Groups, round: &mut Round<'_>) {
+    let (keys, positions): (Vec<&GroupKey>, Vec<Position>) = round.pending.drain(..).unzip();
+    round.measured += positions.len();
+    let lags = groups.lags(positions, REQUEST_TIMEOUT).await.unwrap_or_default();
+    let now_ms = groups.node.time_ms();
+    for (at, key) in keys.into_iter().enumerate() {
+        let (lag, partition) = (round.found.entry(key.clone()).or_default(), lags.get(at));
+        let records = partition.and_then(Lag::records);
+        lag.unknown |= records.is_none();
+        lag.records += records.unwrap_or(0);
+        let oldest_ms = partition.and_then(|it| it.oldest_ms).unwrap_or(now_ms);
+        lag.age_ms = lag.age_ms.max(u64::try_from(now_ms.saturating_sub(oldest_ms)).unwrap_or(0));
     }
-    tokio::time::sleep(started.elapsed() * PAUSE_FACTOR).await;
-    Ok(())
 }
 
 /// Collector that exports group lag on `/metrics`.
@@ -193,17 +219,14 @@ impl LagCollector {
     /// of omitted groups.
     fn samples(groups: &Groups) -> (Vec<(String, u64, u64)>, usize) {
         let node = &groups.node;
-        let (found, omitted) =
-            groups.lags.exported.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let (found, omitted) = groups.lags.lock().clone();
         // Skip groups whose shard this node no longer leads: the new leader exports their lag.
         let is_led_here =
             |id: ShardId| node.raft.shard(id).is_some_and(|shard| is_ready_leader(&shard));
-        let exported = found.into_iter().filter(|((id, _), _)| is_led_here(*id));
-        let now_ms = node.time_ms();
-        let rows = exported.map(|((_, name), lag)| {
-            let age_ms = lag.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
-            (name, lag.records, u64::try_from(age_ms / 1_000).unwrap_or(0))
-        });
+        let exported = found
+            .into_iter()
+            .filter(|((id, _), lag)| is_led_here(*id) && lag.is_newer_than(LAG_AGE_MAX));
+        let rows = exported.map(|((_, name), lag)| (name, lag.records, lag.age_ms / 1_000));
         let mut rows: Vec<_> = rows.collect();
         rows.sort();
         (rows, omitted)
@@ -246,6 +269,19 @@ mod tests {
 
     fn group(name: &str, has_members: bool, used_ms: i64, records: u64) -> (String, GroupLag) {
         (name.to_owned(), GroupLag { records, has_members, used_ms, ..GroupLag::default() })
+    }
+
+    #[test]
+    fn only_a_recent_measurement_stands_in_for_a_failed_one() {
+        let key = (ShardId(1), "g".to_owned());
+        for (age, expected) in [(Duration::ZERO, Some(7)), (FALLBACK_AGE_MAX, None)] {
+            let measured_at = Instant::now().checked_sub(age);
+            let before = GroupLag { records: 7, measured_at, ..GroupLag::default() };
+            let unknown = GroupLag { unknown: true, ..GroupLag::default() };
+            let mut found = LagsByGroup::from([(key.clone(), unknown)]);
+            fall_back(&mut found, &LagsByGroup::from([(key.clone(), before)]));
+            assert_eq!(select(found, 1).get(&key).map(|lag| lag.records), expected);
+        }
     }
 
     #[test]

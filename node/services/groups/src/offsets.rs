@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kontiki_log::offsets::{Backlog, FoundOffset, OffsetSpec, Query, Unread};
@@ -10,7 +11,7 @@ use kontiki_shards::{Code, Error, Kind, NameFilter, Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::{ShardId, TopicId};
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use crate::Groups;
 use crate::coordinator::{Committer, Partitions, TopicPartition};
@@ -356,11 +357,16 @@ impl Groups {
         }
         let more = positions.len() > bounds::PARTITIONS_MAX;
         positions.truncate(bounds::PARTITIONS_MAX);
-        Ok((self.lags(positions).await?, more))
+        let timeout = Duration::from_millis(self.node.options.route.timeout_ms);
+        Ok((self.lags(positions, timeout).await?, more))
     }
 
-    /// Returns the lag at each position, in the same order.
-    pub(crate) async fn lags(&self, positions: Vec<Position>) -> Result<Vec<Lag>, Error> {
+    /// Returns the lag at each position, in the same order. `timeout` applies to each request.
+    pub(crate) async fn lags(
+        &self,
+        positions: Vec<Position>,
+        timeout: Duration,
+    ) -> Result<Vec<Lag>, Error> {
         let mut lags = Vec::with_capacity(positions.len());
         for chunk in positions.chunks(bounds::PARTITIONS_MAX) {
             let list_offsets = |at: OffsetSpec| {
@@ -369,7 +375,9 @@ impl Groups {
                     partition: one.partition,
                     at,
                 };
-                self.log.list_offsets(chunk.iter().map(query).collect(), Routing::Forward)
+                let (queries, deadline) =
+                    (chunk.iter().map(query).collect(), Instant::now() + timeout);
+                Box::pin(self.log.list_offsets_until(queries, Routing::Forward, deadline))
             };
             let (starts, ends) = tokio::try_join!(
                 list_offsets(OffsetSpec::Earliest),
@@ -387,7 +395,7 @@ impl Groups {
             }
         }
         let ranges: Vec<Unread> = lags.iter().map(Lag::unread).collect();
-        let backlogs = self.log.backlogs(ranges, self.node.default_deadline()).await;
+        let backlogs = self.log.backlogs(ranges, Instant::now() + timeout).await;
         for (lag, backlog) in lags.iter_mut().zip(backlogs) {
             if let (Ok(_), Ok(Backlog { records, oldest_ms, .. })) = (&lag.range, backlog) {
                 (lag.records, lag.oldest_ms) = (Some(records), oldest_ms);

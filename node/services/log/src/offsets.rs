@@ -184,7 +184,11 @@ impl Log {
         })
     }
 
-    pub(crate) async fn list_offsets_until(
+    /// Like [`Log::list_offsets`], but a partition that has not responded by `deadline` fails.
+    ///
+    /// # Errors
+    /// There are no queries, or more than [`bounds::PARTITIONS_MAX`].
+    pub async fn list_offsets_until(
         &self,
         queries: Vec<Query>,
         routing: Routing,

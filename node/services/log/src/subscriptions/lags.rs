@@ -1,8 +1,7 @@
 //! Lag of durable subscriptions, for `/metrics` and the console. Each node covers the partitions
 //! that it leads, so the values of all nodes add up to the cluster total.
 //!
-//! All positions are scanned periodically, page by page. With many positions, scans run less often,
-//! so that they use at most 2% of a core.
+//! All positions are scanned periodically, page by page. With many positions, scans run less often.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use kontiki_raft::Shard;
-use kontiki_shards::{discards, is_ready_leader};
+use kontiki_shards::{Node, discards, is_ready_leader};
 use kontiki_state::partition::{PartitionState, PositionKey, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
@@ -24,11 +23,14 @@ use tokio::time::Instant;
 use crate::Log;
 use crate::backlog::{Backlog, Counter};
 
-/// Minimum interval between two scans.
+/// Minimum interval between two measurements of lag.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// After computing subscription lag, pause for at least this many times as long as the computation
-/// took.
-const PAUSE_FACTOR: u32 = 50;
+/// Maximum interval between two measurements of lag.
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The share of the interval for each measured position, which limits the load.
+const INTERVAL_PER_POSITION: Duration = Duration::from_millis(5);
+/// Lag that was measured longer ago is not exported.
+pub const LAG_AGE_MAX: Duration = Duration::from_secs(120);
 /// Number of committed subscription offsets to read before yielding to other tasks.
 const PAGE: usize = 500;
 
@@ -46,6 +48,10 @@ pub struct SubscriptionLag {
     pub recently_missed: u64,
     /// Time of the subscription's last commit, in milliseconds since the Unix epoch.
     committed_ms: i64,
+    /// Age of the oldest unacknowledged record when the lag was measured.
+    age_ms: u64,
+    /// Number of partitions.
+    positions: usize,
 }
 
 impl SubscriptionLag {
@@ -53,6 +59,8 @@ impl SubscriptionLag {
         self.records += other.records;
         self.missed += other.missed;
         self.recently_missed += other.recently_missed;
+        self.positions += other.positions;
+        self.age_ms = self.age_ms.max(other.age_ms);
         self.committed_ms = self.committed_ms.max(other.committed_ms);
         self.oldest_ms = self.oldest_ms.into_iter().chain(other.oldest_ms).min();
     }
@@ -64,6 +72,8 @@ type ByShard = BTreeMap<ShardId, BTreeMap<SubscriptionId, SubscriptionLag>>;
 #[derive(Debug, Default)]
 pub(crate) struct LagCache {
     found: Mutex<ByShard>,
+    /// The start of the scan that produced `found`.
+    measured_at: Mutex<Option<Instant>>,
     /// Names of the subscriptions that have a consumer on any node. Collected only if there are too
     /// many subscriptions to export metrics for all of them.
     attached: Mutex<BTreeSet<String>>,
@@ -75,25 +85,34 @@ impl LagCache {
     }
 }
 
+/// Returns the pause after measuring the lag of `positions` partitions. It does not depend on how
+/// long that took, because a wait for a slow node or disk is no load.
+#[must_use]
+pub fn lag_interval(node: &Node, positions: usize) -> Duration {
+    let shortest = INTERVAL_MIN.min(Duration::from_millis(node.options.timers.expiry_check_ms));
+    let positions = u32::try_from(positions).unwrap_or(u32::MAX);
+    (INTERVAL_PER_POSITION * positions).clamp(shortest, INTERVAL_MAX)
+}
+
 /// Recomputes the lag of subscriptions periodically. Never returns.
 pub(crate) async fn run(log: &Arc<Log>) {
-    let interval = INTERVAL_MIN.min(Duration::from_millis(log.node.options.timers.expiry_check_ms));
     loop {
         let started = Instant::now();
         let mut found = ByShard::new();
         if log.node.catalog.read(|catalog| catalog.subscriptions_after("").next().is_some()) {
             found = log.node.for_each_led_shard(|shard| scan_shard(log, shard)).await;
         }
+        let positions = found.values().flat_map(BTreeMap::values).map(|lag| lag.positions).sum();
         *log.lags.lock() = found;
+        *log.lags.measured_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
         log.readers.forget_stopped();
-        let pause = interval.max(started.elapsed() * PAUSE_FACTOR);
         let mut attached = BTreeSet::new();
         if local_lags(log).len() > log.node.options.subscribe.gauges_max {
             let (open, _) = log.open_on_all_nodes().await;
             attached.extend(open.into_iter().map(|open| open.name));
         }
         *log.lags.attached.lock().unwrap_or_else(PoisonError::into_inner) = attached;
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(lag_interval(&log.node, positions)).await;
     }
 }
 
@@ -152,7 +171,16 @@ async fn scan_page(
             let since = Duration::from_millis(shard.time_ms().abs_diff(position.missed_ms));
             let is_recent = missed > position.missed || since < discards::RECENT;
             let recently_missed = if is_recent { missed } else { 0 };
-            let lag = SubscriptionLag { records, oldest_ms, missed, recently_missed, committed_ms };
+            let age_ms = oldest_ms.map_or(0, |oldest| log.node.time_ms().saturating_sub(oldest));
+            let lag = SubscriptionLag {
+                records,
+                oldest_ms,
+                missed,
+                recently_missed,
+                committed_ms,
+                age_ms: u64::try_from(age_ms).unwrap_or(0),
+                positions: 1,
+            };
             found.push((of.subscription, lag));
         }
     }
@@ -200,7 +228,11 @@ impl LagCollector {
     /// Subscriptions with a consumer come first, by descending lag, then the others by most recent
     /// commit.
     fn samples(log: &Log) -> (Vec<(String, [u64; 3])>, usize) {
+        let measured_at = *log.lags.measured_at.lock().unwrap_or_else(PoisonError::into_inner);
         let found = local_lags(log);
+        if measured_at.is_none_or(|at| at.elapsed() > LAG_AGE_MAX) {
+            return (Vec::new(), found.len());
+        }
         let mut all: Vec<(String, SubscriptionLag)> = log.node.catalog.read(|catalog| {
             let name = |id: SubscriptionId| catalog.subscription(id).map(|row| row.name.clone());
             found.into_iter().filter_map(|(id, lag)| Some((name(id)?, lag))).collect()
@@ -211,11 +243,9 @@ impl LagCollector {
         });
         let omitted = all.len().saturating_sub(log.node.options.subscribe.gauges_max);
         all.truncate(log.node.options.subscribe.gauges_max);
-        let now_ms = log.node.time_ms();
-        let rows = all.into_iter().map(|(name, lag)| {
-            let age_ms = lag.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
-            (name, [lag.records, u64::try_from(age_ms / 1_000).unwrap_or(0), lag.missed])
-        });
+        let rows = all
+            .into_iter()
+            .map(|(name, lag)| (name, [lag.records, lag.age_ms / 1_000, lag.missed]));
         let mut rows: Vec<_> = rows.collect();
         rows.sort();
         (rows, omitted)
