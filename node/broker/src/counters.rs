@@ -264,7 +264,23 @@ impl RequestCounters {
     }
 }
 
-/// Exports the nonzero request counters as metrics.
+/// Returns the request types that carry most of a protocol's messages.
+fn message_verbs(protocol: Protocol) -> &'static [Verb] {
+    use Verb::{AppendEvents, CommitUnit, Fetch, Produce, Publish, Receive, Send, Settle};
+    match protocol {
+        Protocol::Grpc => {
+            &[Produce, Fetch, Send, Receive, Settle, Publish, CommitUnit, AppendEvents]
+        }
+        Protocol::Kafka => &[Produce, Fetch],
+        Protocol::Sqs => &[Send, Receive, Settle, Publish],
+        Protocol::Amqp => &[Publish, Settle],
+        Protocol::Kurrent => &[AppendEvents],
+        Protocol::Http | Protocol::Registry => &[],
+    }
+}
+
+/// Exports every outcome of the [`message_verbs`] and of the request types that were used, so that
+/// a rate includes the first failures. All combinations would be about 14,000 series.
 #[derive(Debug)]
 pub(crate) struct RequestCollector(pub(crate) Arc<RequestCounters>);
 
@@ -275,11 +291,12 @@ impl Collector for RequestCollector {
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (protocol, table) in Protocol::ALL.iter().zip(&self.0.0) {
             for (verb, outcomes) in VERBS.iter().zip(&table.0) {
+                let is_used = outcomes.iter().any(|count| count.load(Ordering::Relaxed) > 0);
+                if !is_used && !message_verbs(*protocol).iter().any(|it| it.name() == *verb) {
+                    continue;
+                }
                 for (number, count) in (0_u32..).zip(outcomes) {
                     let count = count.load(Ordering::Relaxed);
-                    if count == 0 {
-                        continue;
-                    }
                     let outcome =
                         if number == 0 { "ok" } else { ErrorKind::from_number(number).name() };
                     let labels =
@@ -308,10 +325,16 @@ mod tests {
         registry.register_collector(Box::new(RequestCollector(counters)));
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).expect("encodable");
-        let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
+        let (zeros, samples): (Vec<&str>, Vec<&str>) =
+            text.lines().filter(|line| !line.starts_with('#')).partition(|it| it.ends_with(" 0"));
         let head = "broker_requests_total{protocol=\"grpc\",verb=";
         let sent = format!("{head}\"send\",outcome=\"ok\"}} 2");
         let raised = format!("{head}\"raise_feature_level\",outcome=\"internal\"}} 1");
         assert_eq!(samples, [sent, raised]);
+        for verb in ["produce", "raise_feature_level"] {
+            let denied = format!("{head}{verb:?},outcome=\"denied\"}} 0");
+            assert!(zeros.contains(&denied.as_str()), "{denied}");
+        }
+        assert!(zeros.len() < 250, "{} series", zeros.len());
     }
 }

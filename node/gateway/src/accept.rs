@@ -135,6 +135,7 @@ impl Acceptor {
     ) -> io::Result<Self> {
         let listener = ClosableListener::bind(address).await?;
         tracing::debug!(listener = name, address = %listener.address(), "listening");
+        connections.add_listener(name);
         let slots = Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS)));
         Ok(Self {
             listener,

@@ -27,6 +27,14 @@ impl ConnectionMetrics {
         registry.register("connections_refused", help, self.refused.clone());
     }
 
+    /// Creates a listener's series, so that a rate includes its first connections.
+    pub(crate) fn add_listener(&self, listener: &str) {
+        let labels = [("listener", listener.to_owned())];
+        drop(self.open.get_or_create(&labels));
+        drop(self.accepted.get_or_create(&labels));
+        drop(self.refused.get_or_create(&labels));
+    }
+
     /// Records an accepted connection, which counts as open until the returned guard is dropped.
     #[must_use]
     pub fn opened(&self, listener: &Arc<str>) -> OpenConnectionGuard {

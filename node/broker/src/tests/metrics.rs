@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 
 use kontiki_state::settings::Overrides;
 
-use super::node::{TestNode, eventually, node, record};
+use super::node::{TestNode, eventually, node, node_with, record};
+use crate::Options;
 use crate::subscriptions::SubscribeParams;
 
 impl TestNode {
@@ -27,6 +28,7 @@ impl TestNode {
 async fn subscription_lag_and_topic_traffic_are_exported() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
+    assert_eq!(node.topic_metric("produced_records", "t"), Some(0));
     node.create_subscription("billing", "t").await;
     eventually("the lag is exported", || node.lag_metrics("billing") == Some((0, 0))).await;
     for partition in [0, 1, 1] {
@@ -59,12 +61,51 @@ async fn dead_letters_are_counted_per_queue() {
     let node = node().await;
     node.create_queue("dead", &[]).await;
     node.create_queue("jobs", &[("dead_letter", "dead")]).await;
+    let name = "broker_queue_dead_letters_total{queue=\"jobs\"}";
+    eventually("the count starts at zero", || node.try_metric(name) == Some(0)).await;
+    assert_eq!(node.metric("broker_queue_discards_total{queue=\"jobs\",reason=\"expired\"}"), 0);
+    assert_eq!(node.topic_metric("produced_records", "jobs"), None);
     for _ in 0..2 {
         node.send_one("jobs", b"poison".to_vec()).await;
         let message = node.receive_one("jobs").await;
         node.reject("jobs", message.receipt, "no").await;
     }
-    let name = "broker_queue_dead_letters_total{queue=\"jobs\"}";
     eventually("both are counted", || node.try_metric(name) == Some(2)).await;
-    assert_eq!(node.try_metric(&name.replace("jobs", "dead")), None);
+    assert_eq!(node.try_metric(&name.replace("jobs", "dead")), Some(0));
+    assert_eq!(node.metric("broker_queue_send_seconds_count"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn zeros_stay_within_the_limit_and_displace_no_recent_counts() {
+    let mut options = Options::default();
+    (options.queues.gauges_max, options.topics.gauges_max) = (1, 2);
+    let node = node_with(options).await;
+    let topics = ["a", "b", "c"];
+    for topic in topics {
+        node.create(topic, 1, Overrides::default()).await;
+    }
+    node.produce("c", 0, vec![record(b"x")]).await.expect("write succeeds");
+    assert_eq!(
+        topics.map(|it| node.topic_metric("produced_records", it)),
+        [Some(0), None, Some(1)]
+    );
+    assert_eq!(node.metric("topics_omitted"), 0, "only topics with traffic count");
+
+    node.create_queue("dead", &[]).await;
+    node.create_queue("jobs", &[("dead_letter", "dead")]).await;
+    node.send_one("jobs", b"poison".to_vec()).await;
+    let message = node.receive_one("jobs").await;
+    node.reject("jobs", message.receipt, "no").await;
+    let count = |queue: &str| {
+        node.try_metric(&format!("broker_queue_dead_letters_total{{queue={queue:?}}}"))
+    };
+    eventually("the dead letter is counted", || count("jobs") == Some(1)).await;
+    assert_eq!(count("dead"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_interval_of_lag_grows_with_the_partitions_up_to_a_minute() {
+    let node = node().await;
+    let seconds = |positions| kontiki_log::lag_interval(node.broker.node(), positions).as_secs();
+    assert_eq!([4_000, 12_000, usize::MAX].map(seconds), [20, 60, 60]);
 }

@@ -22,12 +22,14 @@ fn value(registry: &Registry, name: &str) -> u64 {
     text::encode(&mut page, registry).unwrap();
     let label = format!("{name}{{listener=\"test\"}} ");
     let line = page.lines().find_map(|line| line.strip_prefix(&label));
-    line.map_or(0, |value| value.parse().expect("a count"))
+    line.expect("the series exists from the start").parse().expect("a count")
 }
 
 #[tokio::test]
 async fn a_connection_over_the_limit_is_closed_until_a_slot_is_free() {
     let (mut acceptor, registry) = acceptor(1, 60_000).await;
+    assert_eq!(value(&registry, "connections_accepted_total"), 0);
+    assert_eq!(value(&registry, "connections_refused_total"), 0);
     let address = acceptor.address().unwrap();
     let first = TcpStream::connect(address).await.unwrap();
     let accepted = acceptor.accept().await;

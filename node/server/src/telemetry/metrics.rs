@@ -8,6 +8,7 @@ use kontiki_storage::payload::Payloads;
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
+use tokio::time::Instant;
 
 use super::process::ProcessCollector;
 use super::shards::{ShardCollector, Statuses};
@@ -26,7 +27,7 @@ impl Default for Metrics {
             ("commit", crate::profile::commit()),
         ]);
         registry.register("build", "Version, build profile and commit of the binary", build);
-        registry.register_collector(Box::new(ProcessCollector));
+        registry.register_collector(Box::new(ProcessCollector { started: Instant::now() }));
         Self(Arc::new(Mutex::new(registry)))
     }
 }

@@ -8,10 +8,14 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use rustix::process::Resource;
 use rustix::time::{ClockId, clock_gettime};
+use tokio::time::Instant;
 
 /// Collects the memory, CPU time, open files and threads of this process.
 #[derive(Debug)]
-pub struct ProcessCollector;
+pub struct ProcessCollector {
+    /// The time from which the counters of this process count.
+    pub started: Instant,
+}
 
 /// Encodes one metric without labels.
 pub fn encode_metric(
@@ -49,6 +53,8 @@ impl Collector for ProcessCollector {
             let help = "Maximum number of open file descriptors";
             encode_metric(encoder, "process_open_files_limit", help, &ConstGauge::new(limit))?;
         }
+        let uptime = ConstGauge::new(self.started.elapsed().as_secs());
+        encode_metric(encoder, "process_uptime_seconds", "Time since the node started", &uptime)?;
         let time = clock_gettime(ClockId::ProcessCPUTime);
         let seconds = time.tv_sec as f64 + time.tv_nsec as f64 / 1e9;
         let help = "CPU time of all threads, in seconds";

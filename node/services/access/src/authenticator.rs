@@ -180,6 +180,10 @@ impl Authenticator {
 
     /// Registers the login and audit metrics.
     pub fn register(&self, registry: &mut Registry) {
+        // Prometheus sees no increase in a series that begins with its first logins.
+        for outcome in ["ok", "refused"] {
+            drop(self.0.login_counts.get_or_create(&[("outcome", outcome)]));
+        }
         let help = "Client logins, by outcome; logins served from the cache are not counted";
         registry.register("access_logins", help, self.0.login_counts.clone());
         let help = "Denied requests omitted from the audit log by its rate limit";

@@ -1,11 +1,11 @@
 //! Per-topic counters of the records produced and fetched through this node. `/metrics` exports the
-//! busiest topics.
+//! busiest topics, and zeros for idle ones up to the limit.
 //!
 //! Memory: about 200 bytes per topic with traffic. Counters of deleted topics are removed within a
 //! minute.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -182,8 +182,21 @@ const FAMILIES: [CounterFamily; 4] = [
 impl Collector for TrafficCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let most = self.node.options.topics.gauges_max;
-        let exported = self.node.catalog.read(|catalog| {
-            self.traffic.busiest(most, |topic| catalog.topic_named(topic).is_some())
+        let (exported, omitted) = self.node.catalog.read(|catalog| {
+            let mut exported =
+                self.traffic.busiest(most, |topic| catalog.topic_named(topic).is_some());
+            let used = self.traffic.0.read().unwrap_or_else(PoisonError::into_inner).len();
+            let omitted = used.saturating_sub(exported.len());
+            // Prometheus sees no increase in a series that begins with its first records.
+            let busy: HashSet<Arc<str>> =
+                exported.iter().map(|(name, _)| Arc::clone(name)).collect();
+            let idle = catalog
+                .active_topics()
+                .filter(|it| it.queue.is_none() && !busy.contains(it.name.as_str()));
+            let zeros = idle
+                .map(|it| (Arc::<str>::from(it.name.as_str()), Arc::<TopicCounters>::default()));
+            exported.extend(zeros.take(most - busy.len()));
+            (exported, omitted)
         });
         for (name, help, value) in FAMILIES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
@@ -192,10 +205,9 @@ impl Collector for TrafficCollector {
                 count.encode(family.encode_family(&[("topic", &**topic)])?)?;
             }
         }
-        let count = self.traffic.0.read().unwrap_or_else(PoisonError::into_inner).len();
         let help = "Topics with traffic through this node whose per-topic metrics are not exported";
         let family = encoder.encode_descriptor("topics_omitted", help, None, MetricType::Gauge)?;
-        ConstGauge::new(count.saturating_sub(exported.len()) as u64).encode(family)
+        ConstGauge::new(omitted as u64).encode(family)
     }
 }
 

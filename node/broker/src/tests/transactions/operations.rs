@@ -98,7 +98,7 @@ async fn requests_and_outcomes_are_counted() {
     for (verb, outcome, expected) in [
         ("commit_unit", "ok", Some(2)),
         ("commit_unit", "conflict", Some(1)),
-        ("settle", "ok", None),
+        ("settle", "ok", Some(0)),
         ("init_transactions", "ok", Some(1)),
         ("add_to_transaction", "ok", Some(3)),
         ("end_transaction", "ok", Some(2)),

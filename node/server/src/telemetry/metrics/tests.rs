@@ -173,6 +173,7 @@ async fn process_metrics_have_plausible_values() {
         line.unwrap_or_else(|| panic!("{name}: {page}")).parse().expect("a number")
     };
     assert!(value("kontiki_process_resident_bytes") > 1e6);
+    assert!(value("kontiki_process_uptime_seconds") < 1e6, "the uptime is no timestamp");
     assert!(value("kontiki_process_threads") >= 1.0);
     assert!(value("kontiki_process_open_files") >= 3.0);
     assert!(value("kontiki_process_cpu_seconds_total") > 0.0);

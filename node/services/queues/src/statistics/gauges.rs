@@ -5,7 +5,7 @@
 //! Values are read at scrape time. One scrape scans at most [`SCANNED_MAX`] queues, continuing
 //! where the last one stopped, so with more queues the ranking takes several scrapes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 
@@ -41,12 +41,13 @@ struct QueueSample {
     oldest_seconds: u64,
     consumers: u64,
     breaker: u64,
+    age_seconds: u64,
     totals: Totals,
 }
 
 type Column = (&'static str, &'static str, fn(&QueueSample) -> u64);
 
-const COLUMNS: [Column; 9] = [
+const COLUMNS: [Column; 10] = [
     ("broker_queue_available", "Messages available for delivery, by queue", |one| one.available),
     ("broker_queue_leased", "Messages leased to consumers, by queue", |one| one.leased),
     ("broker_queue_scheduled", "Scheduled messages, by queue", |one| one.scheduled),
@@ -74,6 +75,7 @@ const COLUMNS: [Column; 9] = [
         "Circuit breaker state, by queue: 0 disabled, 1 closed, 2 open, 3 half-open",
         |one| one.breaker,
     ),
+    ("broker_queue_age_seconds", "Time since the queue was created", |one| one.age_seconds),
 ];
 
 type Figure = (&'static str, &'static str, fn(&Totals) -> f64);
@@ -142,10 +144,13 @@ impl Gauges {
         let Some(queues) = self.queues.upgrade() else { return Vec::new() };
         let limit = queues.node.options.queues.gauges_max;
         let counts = &queues.metrics.queue.dead_letters;
+        let scan =
+            kontiki_storage::blocking::lock(&self.scan).expect("nothing panics under this lock");
+        let sampled: BTreeSet<PartitionId> = scan.top.keys().copied().collect();
         queues
             .node
             .catalog
-            .read(|catalog| counts.most_recent(limit, |queue| name_of(catalog, queue)))
+            .read(|catalog| counts.exported(limit, &sampled, |queue| name_of(catalog, queue)))
     }
 
     fn samples(&self, queues: &Queues) -> Vec<QueueSample> {
@@ -169,6 +174,8 @@ impl Gauges {
         let samples = scan.top.iter().filter_map(|(queue, (shard, _))| {
             let shard = shards.get(shard)?;
             let name = queues.node.catalog.read(|catalog| name_of(catalog, *queue))?;
+            let created_ms =
+                queues.node.catalog.read(|it| Some(it.topic_named(&name)?.created_ms))?;
             let (view, space) = shard.view();
             let partition = partitions::partition(view.as_ref(), space, *queue).ok()??;
             let state = rows::queue(view.as_ref(), space, *queue)
@@ -191,6 +198,7 @@ impl Gauges {
                 oldest_seconds: u64::try_from(oldest_ms / 1_000).unwrap_or(0),
                 consumers: known.consumers.into(),
                 breaker: known.breaker.number().into(),
+                age_seconds: u64::try_from((shard.time_ms() - created_ms) / 1_000).unwrap_or(0),
                 totals: state.totals,
             })
         });
@@ -308,10 +316,10 @@ impl Collector for Gauges {
                 ConstCounter::new(value(&one.totals)).encode(family.encode_family(&labels)?)?;
             }
         }
-        let help = "Messages dropped, by queue and reason; omitted for queues that dropped none";
+        let help = "Messages dropped, by queue and reason";
         let name = "broker_queue_discards";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        for one in samples.iter().filter(|one| one.totals.dropped > 0) {
+        for one in &samples {
             for (reason, count) in Totals::DROP_REASONS.into_iter().zip(one.totals.dropped_by) {
                 let labels = [("queue", one.queue.as_str()), ("reason", reason)];
                 ConstCounter::new(count).encode(family.encode_family(&labels)?)?;

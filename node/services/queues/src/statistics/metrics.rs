@@ -1,11 +1,14 @@
 //! Counters for queues and exchanges.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use kontiki_shards::discards::RECENT;
 use kontiki_state::queue::{Action, SettleOutcome};
 use kontiki_storage::id::PartitionId;
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
@@ -43,6 +46,17 @@ pub(crate) struct QueueMetrics {
     pub(crate) went_round: Counter,
     pub(crate) filter_errors: Counter,
     pub(crate) dead_letters: DeadLetters,
+    pub(crate) send_seconds: Latency,
+}
+
+/// A histogram of seconds, with the buckets of the log's and the transactions' latencies.
+#[derive(Clone, Debug)]
+pub(crate) struct Latency(pub(crate) Histogram);
+
+impl Default for Latency {
+    fn default() -> Self {
+        Self(Histogram::new(exponential_buckets(0.000_1, 2.0, 18)))
+    }
 }
 
 /// The number of messages that each queue has dead-lettered, and when it last did so.
@@ -61,19 +75,25 @@ impl DeadLetters {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| exists(*queue));
     }
 
-    /// Returns the counts of the `limit` queues that dead-lettered most recently and still exist.
-    pub(crate) fn most_recent(
+    /// Returns the counts of up to `limit` queues: first those with recent dead letters, then the
+    /// `sampled` ones, whose zeros let a rate include their first dead letters, then the others.
+    pub(crate) fn exported(
         &self,
         limit: usize,
+        sampled: &BTreeSet<PartitionId>,
         name: impl Fn(PartitionId) -> Option<String>,
     ) -> Vec<(String, u64)> {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut named = Vec::with_capacity(counts.len());
-        counts.retain(|queue, count| name(*queue).map(|name| named.push((name, *count))).is_some());
+        let mut all: BTreeMap<PartitionId, (Option<Instant>, u64)> =
+            sampled.iter().map(|queue| (*queue, (None, 0))).collect();
+        let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.extend(counts.iter().map(|(queue, (at, count))| (*queue, (Some(*at), *count))));
         drop(counts);
-        named.sort_by(|(name, count), (other, more)| more.cmp(count).then_with(|| name.cmp(other)));
-        let latest = named.into_iter().take(limit).map(|(name, (_, count))| (name, count));
-        let mut named: Vec<(String, u64)> = latest.collect();
+        let mut all: Vec<_> = all.into_iter().collect();
+        all.sort_by_cached_key(|(queue, (at, _))| {
+            Reverse((at.filter(|at| at.elapsed() < RECENT), sampled.contains(queue), *at))
+        });
+        let named = all.into_iter().filter_map(|(queue, (_, count))| Some((name(queue)?, count)));
+        let mut named: Vec<(String, u64)> = named.take(limit).collect();
         named.sort();
         named
     }
@@ -179,6 +199,8 @@ impl Metrics {
         let help = "Binding filter evaluations that failed and were treated as no match";
         broker.register("binding_filter_errors", help, self.binding_filter_errors.clone());
         self.queue.register(broker);
+        let help = "Latency of successful sends and publishes to a queue, in seconds";
+        broker.register("queue_send_seconds", help, self.queue.send_seconds.0.clone());
         let help = "Unused queues deleted automatically while this node was their leader";
         broker.register("queues_gone", help, self.queues_gone.clone());
         let help = "Consumers detached from queues led by this node because their node was silent";

@@ -32,6 +32,7 @@ pub(crate) struct SendCall {
     pub(crate) attributes: Vec<Attributes>,
     pub(crate) aliases: Option<Box<Aliases>>,
     pub(crate) bytes: usize,
+    pub(crate) submitted: Instant,
     pub(crate) deadline: Instant,
     pub(crate) responder: SendResponder,
     /// Taken either to propose this send or to cancel it on timeout, so that only one of the two

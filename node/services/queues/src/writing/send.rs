@@ -126,6 +126,7 @@ impl Queues {
                 attributes,
                 aliases,
                 bytes,
+                submitted: Instant::now(),
                 deadline,
                 responder,
                 claim,
@@ -416,6 +417,7 @@ impl SendCall {
             (Ok(sent), _) if !self.is_stream => {
                 let parts = self.records.iter().flat_map(|it| [&it.key, &it.value]).flatten();
                 queues.count_sent(location, sent, parts.map(Bytes::len).sum());
+                queues.metrics.queue.send_seconds.0.observe(self.submitted.elapsed().as_secs_f64());
             }
             (Err(error), Some(position)) => position.fail(location.topic, error),
             (Ok(_), _) | (Err(_), None) => {}
