@@ -136,6 +136,7 @@ nav:
       - reference/settings.md
       - reference/errors.md
       - reference/metrics.md
+      - reference/dashboards.md
       - reference/limits.md
       - reference/glossary.md
       - Applications:

@@ -2,9 +2,10 @@
 
     python deploy/grafana/generate.py [FOLDER]
 
-A board is a list of panels. In their queries, `{@}` selects the nodes that are chosen
-at the top of the dashboard, `{@links}` selects the links of their cluster, and `[@]` is
-the time that a rate is taken over. Needs PyYAML.
+A board is a list of rows and their panels, the most important first. In their queries,
+`{@}` selects the nodes that are chosen at the top of the dashboard, `{@links}` selects the
+links of their cluster, and `[@]` is the time that a rate is taken over. `@rate(COUNTER{@})`
+is for counters whose series can begin above zero; see `rate`. Needs PyYAML.
 
 A dashboard shows one cluster, which the labels `job`, `namespace` and `service` identify.
 
@@ -15,9 +16,10 @@ target reports one, and a panel without a result says "No data".
 from __future__ import annotations
 
 import json
+import re
 import sys
 from pathlib import Path
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 import yaml
 
@@ -33,14 +35,26 @@ ZERO_IF_SERVING = (
     "(sum(min by (job, namespace, service) ("
     "kontiki_cluster_shards_without_leader{@} and kontiki_cluster_shards{@} > 0)) == 0)"
 )
+# The seconds in `[@]`. PromQL cannot convert a range to a number, but it is the ratio of these.
+CPU = "kontiki_process_cpu_seconds_total{@}[@]"
+SECONDS = f"scalar(max(increase({CPU}) / rate({CPU})))"
+PER_NODE = "on (job, namespace, service, instance) group_left ()"
+# A metric that has every value of a selector's label.
+SELECTORS = {
+    "queue": "kontiki_broker_queue_available",
+    "topic": "kontiki_topic_produced_records_total",
+    "group": "kontiki_broker_group_behind_records",
+    "subscription": "kontiki_broker_subscription_behind_records",
+}
 NO_DATA = {"text": "No data", "color": "orange"}
 
 Json = dict[str, Any]
 
 
 class Panel(TypedDict, total=False):
-    """A panel, as boards have it."""
+    """A panel, as boards have it, or the heading of the panels that follow."""
 
+    row: str
     title: str
     unit: str
     # What it shows, which value is good, what to do.
@@ -63,10 +77,49 @@ class Board(TypedDict):
 
     title: str
     about: str
+    # Keys of SELECTORS. Queries use them as `queue=~"$queue"`.
+    selectors: NotRequired[list[str]]
     panels: list[Panel]
 
 
+def queue_rate(series: str) -> str:
+    """The rate of a queue's replicated total, whose series moves with the queue's leader."""
+
+    def merged(expression: str) -> str:
+        return f"max by (queue, reason) ({expression})"
+
+    earlier = f"{series} offset $__rate_interval"
+    now, before = merged(series), merged(earlier)
+    span = " - ".join(merged(f"timestamp({it})") for it in [series, earlier])
+    is_new = f"kontiki_broker_queue_age_seconds{{@}} < {SECONDS}"
+    return (
+        f"({now} / {SECONDS} and on (queue) {is_new}"
+        f" or ({now} - {before}) / ({span}) >= 0"
+        f" or {merged(f'rate({series}[@])')})"
+    )
+
+
+def rate(name: str, labels: str) -> str:
+    """Like PromQL's `rate`, which ignores the first value of a series.
+
+    That value counts if all of it arose within the range: the node was scraped without the series,
+    and not because it had left the series out at its limit.
+    """
+    series = name + labels
+    scrapes = "count_over_time(kontiki_node_ready{@}[@])"
+    is_new = f"count_over_time({series}[@]) < {PER_NODE} {scrapes}"
+    if name == "kontiki_broker_queue_dead_letters_total":
+        total = "kontiki_broker_queue_dead_lettered_total{@}"
+        is_new += f" and {series} <= {PER_NODE} increase({total}[@])"
+    elif name.startswith("kontiki_topic_"):
+        is_new += " unless on (instance) max_over_time(kontiki_topics_omitted{@}[@]) > 0"
+    elif name != "kontiki_broker_requests_total":
+        return queue_rate(series)
+    return f"({series} / {SECONDS} >= 0 and {is_new} or rate({series}[@]))"
+
+
 def target(number: int, legend: str, query: str, kind: str) -> Json:
+    query = re.sub(r"@rate\((\w+)(\{.*?\})\)", lambda it: rate(it[1], it[2]), query)
     query = query.replace("{@links", "{" + LINKS).replace("{@", "{" + NODES)
     query = query.replace("[@]", "[$__rate_interval]")
     is_table = kind == "table"
@@ -112,7 +165,7 @@ def options(kind: str) -> Json:
     }
 
 
-def panel(number: int, spec: Panel, x: int, y: int) -> Json:
+def panel(number: int, spec: Panel) -> Json:
     kind = spec.get("kind", "timeseries")
     width, height = SIZES[kind]
     steps: list[Json] = [{"color": "green", "value": None}]
@@ -142,7 +195,7 @@ def panel(number: int, spec: Panel, x: int, y: int) -> Json:
         "title": spec["title"],
         "description": spec["about"],
         "datasource": SOURCE,
-        "gridPos": {"x": x, "y": y, "w": width, "h": height},
+        "gridPos": {"w": width, "h": height},
         "fieldConfig": {"defaults": defaults, "overrides": []},
         "options": options(kind),
         "targets": [
@@ -154,22 +207,32 @@ def panel(number: int, spec: Panel, x: int, y: int) -> Json:
         hidden = {"excludeByName": {"Time": True, "Value": True}}
         made["transformations"] = [{"id": "organize", "options": hidden}]
     if "runbook" in spec:
-        page = {"title": "Runbook", "url": f"${{runbooks:raw}}/{spec['runbook']}.md"}
-        made["links"] = [page | {"targetBlank": True}]
+        # The runbooks have no public address. The chart adds a link if it is given one.
+        made["description"] += f" Runbook: docs/runbooks/{spec['runbook']}.md"
     return made
 
 
+def heading(number: int, title: str) -> Json:
+    made = {"id": number, "type": "row", "title": title, "collapsed": False, "panels": []}
+    return made | {"gridPos": {"w": 24, "h": 1}}
+
+
 def arranged(specs: list[Panel]) -> list[Json]:
-    """From left to right, then the next row."""
-    panels: list[Json] = []
-    x = y = row = 0
+    """From left to right, then the next line. The panels of a line share its width."""
+    lines: list[list[Json]] = []
     for number, spec in enumerate(specs, start=1):
-        width, height = SIZES[spec.get("kind", "timeseries")]
-        if x + width > 24:
-            x, y, row = 0, y + row, 0
-        panels.append(panel(number, spec, x, y))
-        x, row = x + width, max(row, height)
-    return panels
+        made = heading(number, spec["row"]) if "row" in spec else panel(number, spec)
+        if not lines or sum(it["gridPos"]["w"] for it in [*lines[-1], made]) > 24:
+            lines.append([])
+        lines[-1].append(made)
+    y = 0
+    for line in lines:
+        x, width = 0, sum(it["gridPos"]["w"] for it in line)
+        for place in (it["gridPos"] for it in line):
+            place |= {"x": x, "y": y, "w": place["w"] * 24 // width}
+            x += place["w"]
+        y += max(it["gridPos"]["h"] for it in line)
+    return [it for line in lines for it in line]
 
 
 def variable(name: str, label: str, series: str) -> Json:
@@ -189,8 +252,7 @@ def variable(name: str, label: str, series: str) -> Json:
     }
 
 
-def variables() -> list[Json]:
-    runbooks = "docs/runbooks"
+def variables(selectors: list[str]) -> list[Json]:
     every = {
         "multi": True,
         "includeAll": True,
@@ -209,14 +271,7 @@ def variables() -> list[Json]:
         variable("namespace", "Namespace", 'up{job=~"$job"}'),
         variable("service", "Release", 'up{job=~"$job", namespace=~"$namespace"}'),
         variable("instance", "Node", f'up{{job=~"$job", {RELEASE}}}') | every,
-        {
-            "type": "textbox",
-            "name": "runbooks",
-            "label": "Runbooks",
-            "description": f"Base URL at which your team hosts {runbooks}",
-            "query": runbooks,
-            "current": {"text": runbooks, "value": runbooks},
-        },
+        *(variable(it, it.title(), f"{SELECTORS[it]}{{{NODES}}}") | every for it in selectors),
     ]
 
 
@@ -233,7 +288,7 @@ def dashboard(name: str, board: Board) -> Json:
         "refresh": "30s",
         "time": {"from": "now-3h", "to": "now"},
         "links": [others | {"includeVars": True, "keepTime": True}],
-        "templating": {"list": variables()},
+        "templating": {"list": variables(board.get("selectors", []))},
         "panels": arranged(board["panels"]),
     }
 

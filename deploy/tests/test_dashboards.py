@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import json
 import math
+import os
 import re
 import shutil
+import signal
 import subprocess
 import time
 import urllib.error
@@ -84,12 +86,19 @@ def scrape_config(release: str, monitor: Object, cluster: DevCluster) -> Object:
 
 
 @pytest.fixture(scope="module")
-def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Its address."""
-    folder = tmp_path_factory.mktemp("monitored")
-    cluster, broken = DevCluster(folder), DevCluster(tmp_path_factory.mktemp("broken"))
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> DevCluster:
+    """The release `orders`, which the fixture `prometheus` starts."""
+    often = "--set=broker.timers.expiry_check_ms=200"
+    cluster = DevCluster(tmp_path_factory.mktemp("monitored"), often)
     # The clients exist to give every panel data, including those of failures.
     cluster.checks_losses = False
+    return cluster
+
+
+@pytest.fixture(scope="module")
+def prometheus(cluster: DevCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """Its address."""
+    folder, broken = cluster.folder, DevCluster(tmp_path_factory.mktemp("broken"))
     pages = cluster.addresses("http").split(",")
     jobs: list[Object] = [{"job_name": "kontiki", "static_configs": [{"targets": pages}]}]
     rules = []
@@ -200,3 +209,105 @@ def test_the_scaling_example_finds_its_queue(prometheus: str) -> None:
     query = TRIGGER["query"].replace('"kontiki"', f'"{NAMESPACE}"').replace("kontiki-", "orders-")
     found = wait_until(lambda: ask(prometheus, query), "the queue", PATIENCE_S, 0.5)
     assert len(found) == 1
+
+
+def command(cluster: DevCluster, line: str, lines: int = 0) -> None:
+    cluster.command(*line.split(), data="hello\n" * lines)
+
+
+def shown(prometheus: str, title: str, **chosen: str) -> dict[str, float]:
+    """A panel's values by legend. A rate is multiplied by its range, which covers all tests."""
+    panel, values = PANELS[title], {}
+    is_rate = panel["fieldConfig"]["defaults"]["unit"] in ("mps", "recps", "reqps")
+    queries = expressions(panel, **ORDERS | chosen | {"__rate_interval": "1h"})
+    for target, query in zip(panel["targets"], queries, strict=True):
+        for found in ask(prometheus, query):
+            legend = target["legendFormat"].replace("{{", "{").replace("}}", "}")
+            value = float(found["value"][1])
+            values[legend.format(**found["metric"])] = value * (3600 if is_rate else 1)
+    return values
+
+
+def expect(
+    prometheus: str, expected: dict[str, dict[str, int]], timeout_s: int, **chosen: str
+) -> None:
+    """Waits until the panels show these values, and no other series."""
+
+    def check() -> bool:
+        found = {title: shown(prometheus, title, **chosen) for title in expected}
+        # Prometheus extrapolates rates.
+        wrong = {
+            it: found[it] for it in found if found[it] != pytest.approx(expected[it], rel=0.03)
+        }
+        assert not wrong, wrong
+        return True
+
+    wait_until(check, "the values", timeout_s, 0.5, (AssertionError,))
+
+
+def test_lag_follows_the_groups_after_a_slow_answer(prometheus: str, cluster: DevCluster) -> None:
+    groups, title = [f"readers-{it}" for it in range(6)], "topics: Consumer group lag (records)"
+    command(cluster, "topic create news --partitions=4")
+    for group in groups:
+        command(cluster, f"group reset {group} --topic=news --from=earliest --yes")
+    # Node 1 coordinates most groups, and needs the end offset of a partition on node 2.
+    for shard, node in {1: 1, 2: 2, 3: 1, 4: 1}.items():
+        command(cluster, f"cluster transfer-leadership {shard} --to={node}")
+    command(cluster, "produce news", 10)
+    expect(prometheus, {title: dict.fromkeys(groups, 10)}, PATIENCE_S, group="readers-.")
+    os.kill(cluster.pids()[2], signal.SIGSTOP)
+    time.sleep(4)
+    os.kill(cluster.pids()[2], signal.SIGCONT)
+    for lag in [20, 30]:
+        command(cluster, "produce news", 10)
+        expect(prometheus, {title: dict.fromkeys(groups, lag)}, 30, group="readers-.")
+
+
+def test_panels_show_the_numbers_of_a_first_burst(prometheus: str, cluster: DevCluster) -> None:
+    scraped = 'count(count_over_time(kontiki_node_ready{service="orders-nodes"}[1h]) > 1) == 3'
+    wait_until(partial(ask, prometheus, scraped), "the first scrapes", PATIENCE_S, 0.5)
+    command(cluster, "queue create failed")
+    command(cluster, "queue create burst --set=dead_letter=failed --set=attempts_max=1")
+    command(cluster, "queue send burst --input=lines", 500)
+    for flags in ["--count=200 --ack", "--count=50 --lease=1h", "--count=100 --lease=1s"]:
+        command(cluster, f"queue receive burst {flags}")
+    command(cluster, "topic create clicks --partitions=1")
+    command(cluster, "subscription create counter clicks")
+    command(cluster, "produce clicks", 300)
+    command(cluster, "consume clicks --until-end")
+    command(cluster, "group reset billing --topic=clicks --from=120 --yes")
+    for _ in range(3):
+        assert cluster.run("topic", "create", "clicks").returncode
+    chosen = {"queue": "burst", "topic": "clicks", "group": "billing", "subscription": "counter"}
+    expected = {
+        "queues: Queue depth": dict(available=150, leased=50, scheduled=0, moving=0, held=0),
+        "queues: Sent by queue": {"burst": 500},
+        "queues: Processed by queue": {"burst": 200},
+        "queues: Failed by queue": {"burst": 100},
+        "queues: Dead-lettered messages": {"burst": 100},
+        "queues: Dropped messages": {"burst": 0},
+        "topics: Records written": {"clicks": 300},
+        "topics: Records read": {"clicks": 300},
+        "topics: Consumer group lag (records)": {"billing": 180},
+        "topics: Subscription lag (records)": {"counter": 300},
+    }
+    expect(prometheus, expected, PATIENCE_S, **chosen)
+    failures = partial(shown, prometheus, "clients: Unsuccessful requests")
+    wait_until(lambda: round(failures().get("exists", 0)) == 3, "3 failures", PATIENCE_S, 0.5)
+    # The other clients add to these, but make no dead letters.
+    queues = shown(prometheus, "overview: Queue throughput")
+    assert queues["sent"] >= 500 and queues["acknowledged"] >= 200
+    assert 100 <= queues["dead-lettered"] < 150
+    topics = shown(prometheus, "overview: Topic throughput")
+    assert topics["written"] >= 300 and topics["read"] >= 300
+    latencies = shown(prometheus, "overview: Write latency (p99)")
+    assert latencies["produce to a topic"] > 0 and latencies["send to a queue"] > 0
+
+    depth = 'kontiki_broker_queue_available{service="orders-nodes", queue="burst"}'
+    leader = wait_until(partial(ask, prometheus, depth), "the leader")[0]["metric"]["instance"]
+    for shard in range(1, 5):
+        to = 2 if leader == "orders-0" else 1
+        command(cluster, f"cluster transfer-leadership {shard} --to={to}")
+    moved = f'last_over_time({depth[:-1]}, instance!="{leader}"}}[5s])'
+    wait_until(partial(ask, prometheus, moved), "the new leader", PATIENCE_S, 0.5)
+    expect(prometheus, expected, PATIENCE_S, **chosen)

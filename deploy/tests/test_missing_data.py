@@ -7,18 +7,20 @@ from pathlib import Path
 
 import pytest
 import yaml
-from test_monitoring import BOARDS, ROOT, Object, needs_promtool, run
+from test_monitoring import BOARDS, ROOT, Object, needs_promtool, panels, run
 
 PANELS: dict[str, Object] = {
-    f"{name}: {panel['title']}": panel
-    for name, board in BOARDS.items()
-    for panel in board["panels"]
+    f"{name}: {panel['title']}": panel for name, board in BOARDS.items() for panel in panels(board)
 }
 VARIABLES = {
     "$job": ".+",
     "$namespace": ".*",
     "$service": ".*",
     "$instance": ".+",
+    "$queue": ".+",
+    "$topic": ".+",
+    "$group": ".+",
+    "$subscription": ".+",
     "$__rate_interval": "4m",
 }
 

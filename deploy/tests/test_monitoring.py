@@ -33,8 +33,12 @@ needs_promtool = pytest.mark.skipif(
 )
 
 
+def panels(board: Object) -> list[Object]:
+    return [it for it in board["panels"] if it["type"] != "row"]
+
+
 def queries(board: Object) -> list[str]:
-    return [target["expr"] for panel in board["panels"] for target in panel["targets"]]
+    return [target["expr"] for panel in panels(board) for target in panel["targets"]]
 
 
 def run(*command: str | Path) -> None:
@@ -69,7 +73,8 @@ def test_alerts_are_few_and_lead_to_a_runbook() -> None:
         name, severity = rule["alert"], rule["labels"]["severity"]
         assert severity in ["critical", "warning", "info"]
         assert rule["annotations"]["summary"]
-        page = ROOT / rule["annotations"]["runbook_url"]
+        assert "runbook_url" not in rule["annotations"], "the runbooks have no address"
+        page = ROOT / rule["annotations"]["runbook_page"]
         assert page.parent == RUNBOOKS
         assert f"`{name}`" in page.read_text(), f"{page} doesn't explain {name}"
         row = rf"^\| `{name}` \| {severity} \| \[.+\]\({page.name}\) \|$"
@@ -102,15 +107,16 @@ def test_dashboards_are_what_the_boards_say(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("board", BOARDS.values(), ids=BOARDS.keys())
 def test_panels_say_what_they_show(board: Object) -> None:
-    assert 0 < len(board["panels"]) <= 25
-    titles = [panel["title"] for panel in board["panels"]]
+    assert 0 < len(panels(board)) <= 25
+    assert board["panels"][0]["type"] == "row"
+    titles = [panel["title"] for panel in panels(board)]
     assert len(set(titles)) == len(titles)
-    for panel in board["panels"]:
+    for panel in panels(board):
         assert panel["fieldConfig"]["defaults"]["unit"], panel["title"]
         assert len(panel["description"]) > 20, panel["title"]
-        for link in panel.get("links", []):
-            name = link["url"].removeprefix("${runbooks:raw}/")
-            assert (RUNBOOKS / name).is_file(), link["url"]
+        assert "links" not in panel, "the runbooks have no address"
+        for page in re.findall(r"docs/\S+\.md", panel["description"]):
+            assert (ROOT / page).is_file(), page
     for query in queries(board):
         release = 'namespace=~"$namespace", service=~"$service"'
         for name, labels in re.findall(r"\b(kontiki_\w+|up\b)(\{.*?\})?", query):
@@ -125,6 +131,20 @@ def test_a_dashboard_cannot_select_several_clusters(board: Object) -> None:
     variables = {it["name"]: it for it in board["templating"]["list"]}
     for name in ["job", "namespace", "service"]:
         assert not variables[name]["multi"] and not variables[name]["includeAll"], name
+
+
+@pytest.mark.parametrize("board", BOARDS.values(), ids=BOARDS.keys())
+def test_selectors_filter_every_panel_in_their_rows(board: Object) -> None:
+    variables = {it["name"] for it in board["templating"]["list"]}
+    used = {name for query in queries(board) for name in re.findall(r"\$(\w+)", query)}
+    assert used - {"__rate_interval"} == variables - {"datasource"}
+    is_selected = False
+    for panel in board["panels"]:
+        if panel["type"] == "row":
+            is_selected = "selected" in panel["title"].lower()
+        for target in panel.get("targets", []):
+            selector = re.search(r"\$(queue|topic|group|subscription)", target["expr"])
+            assert bool(selector) == is_selected, panel["title"]
 
 
 @needs_promtool

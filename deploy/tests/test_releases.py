@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 from test_missing_data import PANELS, check, expressions, series
-from test_monitoring import ALERTS, ROOT, RULE_TESTS, Object, needs_promtool, run
+from test_monitoring import ALERTS, BOARDS, ROOT, RULE_TESTS, Object, needs_promtool, run
 
 NAMESPACE = "queues"
 RELEASES = ["orders", "audit"]
@@ -114,18 +114,24 @@ def test_the_overview_shows_the_link_of_its_release(tmp_path: Path) -> None:
     check(tmp_path, given, {expressions(panel, job="kontiki", service="audit-nodes")[0]: 8})
 
 
-@pytest.mark.parametrize(
-    ("value", "base"),
-    [("null", "docs/runbooks"), ("https://example.com/pages/", "https://example.com/pages")],
-)
-def test_runbook_links_start_with_the_chart_value(value: str, base: str) -> None:
-    objects = render("orders", f"monitoring.runbookUrl={value}")
+def runbook_links(*values: str) -> tuple[list[str], list[str]]:
+    """The links of a release's alerts, and those of its last dashboard."""
+    objects = render("orders", *values)
     groups = objects["PrometheusRule"]["spec"]["groups"]
-    links = [rule["annotations"]["runbook_url"] for group in groups for rule in group["rules"]]
-    assert links == [f"{base}/{Path(it['annotations']['runbook_url']).name}" for it in ALERTS]
+    annotations = [rule["annotations"] for group in groups for rule in group["rules"]]
     [board] = map(json.loads, objects["ConfigMap"]["data"].values())
-    [variable] = [it for it in board["templating"]["list"] if it["name"] == "runbooks"]
-    assert variable["query"] == variable["current"]["value"] == base
+    links = [link["url"] for panel in board["panels"] for link in panel.pop("links", [])]
+    assert board == BOARDS["topics"]
+    return [it["runbook_url"] for it in annotations if "runbook_url" in it], links
+
+
+def test_runbook_links_exist_only_with_the_chart_value() -> None:
+    assert runbook_links() == runbook_links("monitoring.runbookUrl=null") == ([], [])
+    base = "https://example.com/pages/"
+    alerts, links = runbook_links(f"monitoring.runbookUrl={base}")
+    assert alerts == [base + Path(it["annotations"]["runbook_page"]).name for it in ALERTS]
+    pages = re.findall(r"docs/runbooks/([\w-]+\.md)", json.dumps(BOARDS["topics"]))
+    assert pages and links == [base + page for page in pages]
 
 
 @pytest.mark.parametrize(("value", "secret"), [("null", "own"), ("authorities", "authorities")])

@@ -161,7 +161,7 @@ monitoring:
   enabled: false
   # Additional labels for the monitoring objects, such as {release: prometheus}.
   labels: {}
-  # URL of the directory with the runbooks, for the links in alerts.
+  # URL of the directory with the runbooks. Without it, alerts and panels have no links.
   runbookUrl: ""
 
 # Scheduled backups, to either s3Url or claimName.

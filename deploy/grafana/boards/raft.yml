@@ -1,11 +1,7 @@
 title: Raft and storage
 about: Replica health, replication latency and disk performance.
 panels:
-  - title: Shards
-    kind: stat
-    unit: short
-    about: Number of shards (Raft groups), including the catalog. The number never decreases.
-    queries: {shards: 'max(kontiki_cluster_shards{@} > 0)'}
+  - row: Shards
   - title: Without leader
     kind: stat
     unit: short
@@ -29,11 +25,6 @@ panels:
     queries: {shards: 'max(kontiki_cluster_shards_under_replicated{@} and kontiki_cluster_shards{@} > 0)'}
     red: 1
     runbook: missing-replicas
-  - title: Moving
-    kind: stat
-    unit: short
-    about: Shards being moved to other nodes by the autopilot or an operator. Returns to 0 unless a move is blocked.
-    queries: {shards: 'max(kontiki_cluster_shards_moving{@} and kontiki_cluster_shards{@} > 0)'}
   - title: Failed replicas
     kind: stat
     unit: short
@@ -41,38 +32,17 @@ panels:
     queries: {replicas: 'sum(kontiki_raft_failed_replicas{@})'}
     red: 1
     runbook: missing-replicas
-  - title: Leaders
+  - title: Moving
+    kind: stat
     unit: short
-    about: Shards led by each node. If they are unevenly distributed, run `kontiki cluster rebalance`.
-    queries: {"{{instance}}": 'kontiki_raft_leaders{@}'}
-  - title: Elections
+    about: Shards being moved to other nodes by the autopilot or an operator. Returns to 0 unless a move is blocked.
+    queries: {shards: 'max(kontiki_cluster_shards_moving{@} and kontiki_cluster_shards{@} > 0)'}
+  - title: Shards
+    kind: stat
     unit: short
-    about: Elections won by each node per interval, including leadership transfers. Should be 0, except during restarts.
-    queries: {"{{instance}}": 'increase(kontiki_raft_elections_won_total{@}[@])'}
-    runbook: unstable-leaders
-  - title: Replica moves
-    unit: short
-    about: >-
-      Shards being moved, and necessary moves that may wait until an operator acts. Blocked moves should be 0;
-      `kontiki cluster autopilot` shows what they wait for.
-    queries:
-      moving: 'max(kontiki_cluster_shards_moving{@} and kontiki_cluster_shards{@} > 0)'
-      blocked: 'max(kontiki_cluster_moves_blocked{@} and kontiki_cluster_shards{@} > 0)'
-    runbook: missing-replicas
-  - title: Autopilot mode
-    unit: short
-    about: >-
-      0 is off, 1 is repair, and 2 is balance. At 0, the replicas of a node that stays down are not replaced.
-      Below 2, new nodes are not filled. Set it with `kontiki cluster autopilot`.
-    queries:
-      "0 off, 1 repair, 2 balance": 'min(kontiki_cluster_autopilot_mode{@} and kontiki_cluster_shards{@} > 0)'
-  - title: Replication lag
-    unit: short
-    about: >-
-      Log entries by which the slowest replica of each shard trails its leader. Should be close to 0. If the
-      lag grows, a node is too slow.
-    queries: {"shard {{shard}}": 'topk(10, max by (shard) (kontiki_shard_behind_entries{@}))'}
-    runbook: missing-replicas
+    about: Number of shards (Raft groups), including the catalog. The number never decreases.
+    queries: {shards: 'max(kontiki_cluster_shards{@} > 0)'}
+  - row: Replication
   - title: Replication latency
     unit: s
     about: Time until an entry is stored by a quorum and applied, normally a few milliseconds.
@@ -81,6 +51,21 @@ panels:
       p99: 'histogram_quantile(0.99, sum by (le) (rate(kontiki_raft_replicate_seconds_bucket{@}[@])))'
     red: 0.25
     runbook: slow-writes
+  - title: Replication lag
+    unit: short
+    about: >-
+      Log entries by which the slowest replica of each shard trails its leader. Should be close to 0. If the
+      lag grows, a node is too slow.
+    queries: {"shard {{shard}}": 'topk(10, max by (shard) (kontiki_shard_behind_entries{@}))'}
+    runbook: missing-replicas
+  - title: Pending commands
+    unit: bytes
+    about: >-
+      Bytes of Raft commands that are queued or being replicated. If the value stays high, the disks or the
+      network are too slow.
+    queries: {"{{instance}}": 'kontiki_raft_waiting_bytes{@}'}
+    runbook: slow-writes
+  - row: Disks
   - title: Disk sync latency (p99)
     unit: s
     about: >-
@@ -91,26 +76,6 @@ panels:
         histogram_quantile(0.99, sum by (le, instance) (rate(kontiki_raft_commit_seconds_bucket{@}[@])))
     red: 0.25
     runbook: slow-writes
-  - title: Operations per sync
-    unit: short
-    about: Average number of log operations that share one disk sync. It is expected to rise with load.
-    queries:
-      "{{instance}}": >-
-        rate(kontiki_raft_commit_operations_sum{@}[@]) / rate(kontiki_raft_commit_operations_count{@}[@])
-  - title: Pending commands
-    unit: bytes
-    about: >-
-      Bytes of Raft commands that are queued or being replicated. If the value stays high, the disks or the
-      network are too slow.
-    queries: {"{{instance}}": 'kontiki_raft_waiting_bytes{@}'}
-    runbook: slow-writes
-  - title: Clock offset
-    unit: s
-    about: >-
-      Time by which each node's clock is ahead of cluster time. Should be less than 1 second. Run an NTP
-      service on every node.
-    queries: {"{{instance}}": 'kontiki_raft_clock_offset_seconds{@}'}
-    runbook: clock
   - title: Free disk space
     unit: bytes
     about: Free space on the disk that contains the data directory. Below 512 MiB, a node rejects new records.
@@ -144,6 +109,12 @@ panels:
     queries:
       "{{instance}}": >-
         rate(kontiki_storage_rows_syncs_total{@}[@]) + rate(kontiki_storage_segments_syncs_total{@}[@])
+  - title: Operations per sync
+    unit: short
+    about: Average number of log operations that share one disk sync. It is expected to rise with load.
+    queries:
+      "{{instance}}": >-
+        rate(kontiki_raft_commit_operations_sum{@}[@]) / rate(kontiki_raft_commit_operations_count{@}[@])
   - title: Storage memory
     unit: bytes
     about: Memory used by the storage layer across all nodes. It has its own limits, so usage levels off.
@@ -151,3 +122,36 @@ panels:
       recent log entries: 'sum(kontiki_raft_tail_bytes{@})'
       row memtables: 'sum(kontiki_storage_rows_memory_bytes{@})'
       row block cache: 'sum(kontiki_storage_rows_cache_bytes{@})'
+  - row: Leaders and moves
+  - title: Leaders
+    unit: short
+    about: Shards led by each node. If they are unevenly distributed, run `kontiki cluster rebalance`.
+    queries: {"{{instance}}": 'kontiki_raft_leaders{@}'}
+  - title: Elections
+    unit: short
+    about: Elections won by each node per interval, including leadership transfers. Should be 0, except during restarts.
+    queries: {"{{instance}}": 'increase(kontiki_raft_elections_won_total{@}[@])'}
+    runbook: unstable-leaders
+  - title: Replica moves
+    unit: short
+    about: >-
+      Shards being moved, and necessary moves that may wait until an operator acts. Blocked moves should be 0;
+      `kontiki cluster autopilot` shows what they wait for.
+    queries:
+      moving: 'max(kontiki_cluster_shards_moving{@} and kontiki_cluster_shards{@} > 0)'
+      blocked: 'max(kontiki_cluster_moves_blocked{@} and kontiki_cluster_shards{@} > 0)'
+    runbook: missing-replicas
+  - title: Autopilot mode
+    unit: short
+    about: >-
+      0 is off, 1 is repair, and 2 is balance. At 0, the replicas of a node that stays down are not replaced.
+      Below 2, new nodes are not filled. Set it with `kontiki cluster autopilot`.
+    queries:
+      "0 off, 1 repair, 2 balance": 'min(kontiki_cluster_autopilot_mode{@} and kontiki_cluster_shards{@} > 0)'
+  - title: Clock offset
+    unit: s
+    about: >-
+      Time by which each node's clock is ahead of cluster time. Should be less than 1 second. Run an NTP
+      service on every node.
+    queries: {"{{instance}}": 'kontiki_raft_clock_offset_seconds{@}'}
+    runbook: clock

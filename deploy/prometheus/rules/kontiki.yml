@@ -1,4 +1,6 @@
 # Alerting rules. Each alert has a runbook in docs/runbooks and a test in deploy/prometheus/tests.
+# The runbooks have no public address, so the annotation `runbook_url` exists only if the Helm chart
+# is given one; see docs/runbooks/README.md.
 #
 # Severity: `critical` - clients are affected, or will be within hours; `warning` - investigate
 # within a day; `info` - not urgent.
@@ -54,7 +56,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus cannot scrape any Kontiki node
-          runbook_url: docs/runbooks/node-down.md
+          runbook_page: docs/runbooks/node-down.md
 
       # The Helm chart adds `peer_pod`, the pod of the node with the id in `node`.
       - alert: KontikiNodeDown
@@ -63,7 +65,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ or $labels.peer_pod $labels.node }} is unreachable from all other nodes
-          runbook_url: docs/runbooks/node-down.md
+          runbook_page: docs/runbooks/node-down.md
 
       # The value -1 marks a target without metrics that the two alerts above do not explain.
       - alert: KontikiNodeNotReady
@@ -81,7 +83,7 @@ groups:
           summary: >-
             Node {{ or $labels.pod $labels.instance }}
             {{ if lt $value 0.0 }}has no metrics in Prometheus{{ else }}is running but not ready{{ end }}
-          runbook_url: docs/runbooks/node-not-ready.md
+          runbook_page: docs/runbooks/node-not-ready.md
 
       # An election takes one or two seconds. A node that has just started may report no shards yet.
       - alert: KontikiShardsWithoutLeader
@@ -93,7 +95,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} shards have no leader and cannot be read or written"
-          runbook_url: docs/runbooks/shards-without-leader.md
+          runbook_page: docs/runbooks/shards-without-leader.md
 
       # A shard without a quorum does not count as at risk, but its loss must not resolve the alert.
       - alert: KontikiShardsAtRisk
@@ -106,7 +108,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} shards have lost quorum, or will if one more node fails"
-          runbook_url: docs/runbooks/missing-replicas.md
+          runbook_page: docs/runbooks/missing-replicas.md
 
       # Replicas on unreachable nodes are covered by KontikiNodeDown.
       - alert: KontikiShardsUnderReplicated
@@ -118,20 +120,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} shards are under-replicated although all nodes are reachable"
-          runbook_url: docs/runbooks/missing-replicas.md
+          runbook_page: docs/runbooks/missing-replicas.md
 
       # A replica is rebuilt within seconds, but a disk that has returned corrupt data is likely to
-      # do so again.
+      # do so again. `increase` misses what a starting node counts before its first scrape.
       - alert: KontikiReplicaFailed
         expr: |
           increase(kontiki_raft_damaged_replicas_total[15m]) > 0
             or increase(kontiki_storage_rows_repaired_pages_total[15m]) > 0
+            or (kontiki_raft_damaged_replicas_total > 0 or kontiki_storage_rows_repaired_pages_total > 0)
+              and kontiki_process_uptime_seconds < 900
             or kontiki_raft_failed_replicas > 0
             or kontiki_raft_lost_batches > 0
         labels: {severity: warning}
         annotations:
           summary: Node {{ or $labels.pod $labels.instance }} has detected corrupt data
-          runbook_url: docs/runbooks/missing-replicas.md
+          runbook_page: docs/runbooks/missing-replicas.md
 
       # A rolling restart changes each shard's leader up to three times, and the subsequent leader
       # balancing up to three more.
@@ -143,7 +147,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Shard leaders are changing frequently
-          runbook_url: docs/runbooks/unstable-leaders.md
+          runbook_page: docs/runbooks/unstable-leaders.md
 
       # The threshold matches raft.clocks_apart_ms_max, above which the offset is logged.
       - alert: KontikiClockOff
@@ -152,7 +156,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The clock of node {{ or $labels.pod $labels.instance }} differs from cluster time by more than 1 second
-          runbook_url: docs/runbooks/clock.md
+          runbook_page: docs/runbooks/clock.md
 
       - alert: KontikiVersionsMixed
         expr: count without (version, commit) (count without (instance, pod, profile) (kontiki_build_info)) > 1
@@ -160,15 +164,18 @@ groups:
         labels: {severity: info}
         annotations:
           summary: Nodes are running {{ $value }} different versions
-          runbook_url: docs/runbooks/mixed-versions.md
+          runbook_page: docs/runbooks/mixed-versions.md
 
       # Keeps firing while a replica is halted after a panic.
       - alert: KontikiPanicked
-        expr: increase(kontiki_process_panics_total[15m]) > 0 or kontiki_raft_halted_replicas > 0
+        expr: |
+          increase(kontiki_process_panics_total[15m]) > 0
+            or kontiki_process_panics_total > 0 and kontiki_process_uptime_seconds < 900
+            or kontiki_raft_halted_replicas > 0
         labels: {severity: warning}
         annotations:
           summary: A task on node {{ or $labels.pod $labels.instance }} has panicked
-          runbook_url: docs/runbooks/panic.md
+          runbook_page: docs/runbooks/panic.md
 
   - name: kontiki-storage
     rules:
@@ -190,7 +197,7 @@ groups:
           summary: >-
             {{ if $labels.cause }}Log compaction on node {{ or $labels.pod $labels.instance }} keeps failing{{ else -}}
             Node {{ or $labels.pod $labels.instance }} has {{ $value | humanizePercentage }} free disk space left{{ end }}
-          runbook_url: docs/runbooks/disk-space.md
+          runbook_page: docs/runbooks/disk-space.md
 
       # Below 512 MiB of free space (raft.free_bytes_propose_min), a node rejects new records.
       - alert: KontikiDiskFullSoon
@@ -201,7 +208,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The disk of node {{ or $labels.pod $labels.instance }} will be full within 4 hours
-          runbook_url: docs/runbooks/disk-space.md
+          runbook_page: docs/runbooks/disk-space.md
 
       # Replication to a quorum normally takes a few milliseconds. The alert names a node only if
       # it is overloaded or unfit, or its disk is stalled.
@@ -222,7 +229,7 @@ groups:
             Node {{ . }} cannot do its work: {{ $labels.problem }}{{ else -}}
             The disk of node {{ . }} is stalled{{ end }}{{ else -}}
             p99 write latency is {{ $value | humanizeDuration }}{{ end }}
-          runbook_url: docs/runbooks/slow-writes.md
+          runbook_page: docs/runbooks/slow-writes.md
 
       # The limit is cluster.backup_age_ms_max. The time of the last backup is 0 if there is none.
       - alert: KontikiBackupOld
@@ -234,7 +241,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The cluster has no backup from the last {{ $value | humanizeDuration }}
-          runbook_url: docs/runbooks/backup-old.md
+          runbook_page: docs/runbooks/backup-old.md
 
   - name: kontiki-clients
     rules:
@@ -250,7 +257,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of requests are failing"
-          runbook_url: docs/runbooks/failing-requests.md
+          runbook_page: docs/runbooks/failing-requests.md
 
       # It also warns before a limit is reached. Nodes log the affected object at the same threshold.
       - alert: KontikiRequestsThrottled
@@ -267,14 +274,18 @@ groups:
           summary: >-
             {{ if $labels.limit }}The limit {{ $labels.limit }} is {{ $value | humanizePercentage }} used{{ else -}}
             {{ $value | humanizePercentage }} of requests are being throttled{{ end }}
-          runbook_url: docs/runbooks/throttled-requests.md
+          runbook_page: docs/runbooks/throttled-requests.md
 
       # Six failures per minute is more than one user's typos. The audit log drops entries only
-      # above 100 denials per second.
+      # above 100 denials per second. `rate` ignores the first value of a series, so a series that
+      # was missing from a scrape counts in full.
       - alert: KontikiAccessDenied
         expr: |
           sum without (instance, pod, protocol, verb, outcome) (
-            rate(kontiki_broker_requests_total{outcome="denied"}[15m])
+            kontiki_broker_requests_total{outcome="denied"} / 900
+              and count_over_time(kontiki_broker_requests_total{outcome="denied"}[15m])
+                < ignoring (protocol, verb, outcome) group_left () count_over_time(kontiki_node_ready[15m])
+              or rate(kontiki_broker_requests_total{outcome="denied"}[15m])
           ) > 0.1
             or sum without (instance, pod, outcome) (
               rate(kontiki_access_logins_total{outcome="refused"}[15m])
@@ -284,7 +295,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Clients are repeatedly failing authentication or authorization
-          runbook_url: docs/runbooks/denied-access.md
+          runbook_page: docs/runbooks/denied-access.md
 
       # Producers may use up to 50% of the client memory limit, and connections 75%.
       - alert: KontikiClientMemoryShort
@@ -293,7 +304,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ or $labels.pod $labels.instance }} is rejecting clients because it is low on client memory
-          runbook_url: docs/runbooks/client-memory.md
+          runbook_page: docs/runbooks/client-memory.md
 
       - alert: KontikiCertificateExpiring
         expr: kontiki_tls_certificate_expires_seconds - time() < 14 * 86400
@@ -301,7 +312,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The certificate of node {{ or $labels.pod $labels.instance }} expires within 14 days
-          runbook_url: docs/runbooks/certificate.md
+          runbook_page: docs/runbooks/certificate.md
 
       - alert: KontikiCertificateExpiresNow
         expr: kontiki_tls_certificate_expires_seconds - time() < 3 * 86400
@@ -309,7 +320,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The certificate of node {{ or $labels.pod $labels.instance }} expires within 3 days
-          runbook_url: docs/runbooks/certificate.md
+          runbook_page: docs/runbooks/certificate.md
 
   # kontiki_broker_finding has the findings of the console and of `kontiki diagnose`. A range of three
   # minutes covers the time that a restarted node needs to find them again.
@@ -334,7 +345,7 @@ groups:
           summary: >-
             {{ if $value }}The oldest message in queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old{{ else -}}
             The consumers of queue {{ $labels.queue }} hang, fail or fall behind{{ end }}
-          runbook_url: docs/runbooks/waiting-messages.md
+          runbook_page: docs/runbooks/waiting-messages.md
 
       # For queues that had consumers within the last day, or have the finding. Other queues, such as
       # dead-letter queues, need no consumers.
@@ -351,14 +362,21 @@ groups:
         labels: {severity: info}
         annotations:
           summary: Queue {{ $labels.queue }} has messages but no longer has consumers
-          runbook_url: docs/runbooks/waiting-messages.md
+          runbook_page: docs/runbooks/waiting-messages.md
 
       # Fires only if dead-lettering continues or is blocked for more than 15 minutes, not for a single message.
       # Dropped messages are lost, so any drop fires it, with the label kind="dropping". So do records that a reader
-      # has missed, with the kind of their finding.
+      # has missed, with the kind of their finding. A series that was missing from a scrape counts in full, if the
+      # node's total has grown by as much.
       - alert: KontikiDeadLetters
         expr: |
-          sum without (instance, pod) (increase(kontiki_broker_queue_dead_letters_total[15m])) > 0
+          sum without (instance, pod) (
+            kontiki_broker_queue_dead_letters_total
+              <= ignoring (queue) group_left () increase(kontiki_broker_queue_dead_lettered_total[15m])
+              and count_over_time(kontiki_broker_queue_dead_letters_total[15m])
+                < ignoring (queue) group_left () count_over_time(kontiki_broker_queue_dead_lettered_total[15m])
+              or increase(kontiki_broker_queue_dead_letters_total[15m])
+          ) > 0
             or max without (instance, pod) (kontiki_broker_queue_parked) > 0
             or max without (instance, pod, name, kind) (label_replace(
               max_over_time(kontiki_broker_finding{kind="stuck"}[3m]),
@@ -378,7 +396,7 @@ groups:
             {{ if $labels.name }}{{ $value }} records of {{ $labels.name }} have not reached a reader: {{ $labels.kind }}{{ else if $labels.kind -}}
             Queue {{ $labels.queue }} has dropped {{ $value }} messages{{ else -}}
             Messages in queue {{ $labels.queue }} are being dead-lettered continuously, or wait for their target{{ end }}
-          runbook_url: docs/runbooks/dead-letters.md
+          runbook_page: docs/runbooks/dead-letters.md
 
       - alert: KontikiConsumersBehind
         expr: |
@@ -405,7 +423,7 @@ groups:
             {{ with $labels.subscription }}Subscription {{ . }}{{ else }}Group {{ $labels.group }}{{ end }}
             is {{ with $value }}{{ . | humanizeDuration }} {{ end }}behind
             {{- else }}{{ with $labels.link }}Link {{ . }}{{ else }}A link{{ end }} is behind, failing or stopped{{ end }}
-          runbook_url: docs/runbooks/consumers-behind.md
+          runbook_page: docs/runbooks/consumers-behind.md
 
       # The threshold is the default of broker.transactions.timeout_ms_max. An older transaction is
       # prepared, or cannot finish.
@@ -415,4 +433,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The oldest unfinished transaction is {{ $value | humanizeDuration }} old
-          runbook_url: docs/runbooks/old-transactions.md
+          runbook_page: docs/runbooks/old-transactions.md

@@ -19,21 +19,21 @@ tests:
           - exp_labels: {severity: warning, queue: jobs}
             exp_annotations:
               summary: The consumers of queue jobs hang, fail or fall behind
-              runbook_url: docs/runbooks/waiting-messages.md
+              runbook_page: docs/runbooks/waiting-messages.md
       - eval_time: 16m
         alertname: KontikiQueueWithoutConsumers
         exp_alerts:
           - exp_labels: {severity: info, queue: emails}
             exp_annotations:
               summary: Queue emails has messages but no longer has consumers
-              runbook_url: docs/runbooks/waiting-messages.md
+              runbook_page: docs/runbooks/waiting-messages.md
       - eval_time: 16m
         alertname: KontikiDeadLetters
         exp_alerts:
           - exp_labels: {severity: warning, queue: prices, kind: dropping}
             exp_annotations:
               summary: Queue prices has dropped 45 messages
-              runbook_url: docs/runbooks/dead-letters.md
+              runbook_page: docs/runbooks/dead-letters.md
       - {eval_time: 40m, alertname: KontikiDeadLetters, exp_alerts: []}
       - eval_time: 16m
         alertname: KontikiConsumersBehind
@@ -41,7 +41,7 @@ tests:
           - exp_labels: {severity: warning, group: billing}
             exp_annotations:
               summary: Group billing is behind
-              runbook_url: docs/runbooks/consumers-behind.md
+              runbook_page: docs/runbooks/consumers-behind.md
   - interval: 1m
     input_series:
       - {series: 'kontiki_broker_finding{instance="a", kind="group_missed", name="billing"}', values: 100x15 stale}
@@ -56,11 +56,11 @@ tests:
           - exp_labels: {severity: warning, name: billing, kind: group_missed}
             exp_annotations:
               summary: '100 records of billing have not reached a reader: group_missed'
-              runbook_url: docs/runbooks/dead-letters.md
+              runbook_page: docs/runbooks/dead-letters.md
           - exp_labels: {severity: warning, name: large, kind: subscription_filter}
             exp_annotations:
               summary: '7 records of large have not reached a reader: subscription_filter'
-              runbook_url: docs/runbooks/dead-letters.md
+              runbook_page: docs/runbooks/dead-letters.md
       - {eval_time: 50m, alertname: KontikiDeadLetters, exp_alerts: []}
       - eval_time: 16m
         alertname: KontikiQueueOld
@@ -68,4 +68,4 @@ tests:
           - exp_labels: {severity: warning, queue: jobs}
             exp_annotations:
               summary: The consumers of queue jobs hang, fail or fall behind
-              runbook_url: docs/runbooks/waiting-messages.md
+              runbook_page: docs/runbooks/waiting-messages.md

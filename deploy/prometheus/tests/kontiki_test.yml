@@ -18,7 +18,7 @@ tests:
           - exp_labels: {severity: critical, job: kontiki, namespace: bad}
             exp_annotations: &down
               summary: Prometheus cannot scrape any Kontiki node
-              runbook_url: docs/runbooks/node-down.md
+              runbook_page: docs/runbooks/node-down.md
 
   # No scrape targets exist.
   - interval: 1m
@@ -45,7 +45,7 @@ tests:
           - exp_labels: {severity: warning, node: 3}
             exp_annotations:
               summary: Node 3 is unreachable from all other nodes
-              runbook_url: docs/runbooks/node-down.md
+              runbook_page: docs/runbooks/node-down.md
 
   # A pod that is down fires one alert, which names it.
   - interval: 1m
@@ -63,7 +63,7 @@ tests:
           - exp_labels: {severity: warning, job: kontiki, node: 2, peer_pod: k-1}
             exp_annotations:
               summary: Node k-1 is unreachable from all other nodes
-              runbook_url: docs/runbooks/node-down.md
+              runbook_page: docs/runbooks/node-down.md
 
   - interval: 1m
     input_series:
@@ -78,11 +78,11 @@ tests:
           - exp_labels: {severity: warning, instance: a, pod: kontiki-0}
             exp_annotations:
               summary: Node kontiki-0 is running but not ready
-              runbook_url: docs/runbooks/node-not-ready.md
+              runbook_page: docs/runbooks/node-not-ready.md
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
               summary: Node b is running but not ready
-              runbook_url: docs/runbooks/node-not-ready.md
+              runbook_page: docs/runbooks/node-not-ready.md
 
   # In `bad`, one node has just started and reports no shards. In `good`, one node is isolated.
   - interval: 1m
@@ -103,7 +103,7 @@ tests:
           - exp_labels: {severity: critical, namespace: bad}
             exp_annotations:
               summary: "2 shards have no leader and cannot be read or written"
-              runbook_url: docs/runbooks/shards-without-leader.md
+              runbook_page: docs/runbooks/shards-without-leader.md
 
   - interval: 1m
     input_series:
@@ -122,7 +122,7 @@ tests:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations: &risk
               summary: 5 shards have lost quorum, or will if one more node fails
-              runbook_url: docs/runbooks/missing-replicas.md
+              runbook_page: docs/runbooks/missing-replicas.md
           - {exp_labels: {severity: warning, namespace: lost}, exp_annotations: *risk}
 
   # In `good`, a node is unreachable.
@@ -140,7 +140,7 @@ tests:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations:
               summary: 3 shards are under-replicated although all nodes are reachable
-              runbook_url: docs/runbooks/missing-replicas.md
+              runbook_page: docs/runbooks/missing-replicas.md
 
   - interval: 1m
     input_series:
@@ -157,12 +157,12 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: Node a has detected corrupt data
-              runbook_url: docs/runbooks/missing-replicas.md
+              runbook_page: docs/runbooks/missing-replicas.md
           - &waits
             exp_labels: {severity: warning, instance: c}
             exp_annotations:
               summary: Node c has detected corrupt data
-              runbook_url: docs/runbooks/missing-replicas.md
+              runbook_page: docs/runbooks/missing-replicas.md
       - {eval_time: 30m, alertname: KontikiReplicaFailed, exp_alerts: [*waits]}
 
   - interval: 1m
@@ -189,7 +189,7 @@ tests:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations:
               summary: Shard leaders are changing frequently
-              runbook_url: docs/runbooks/unstable-leaders.md
+              runbook_page: docs/runbooks/unstable-leaders.md
 
   - interval: 1m
     input_series:
@@ -202,7 +202,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, problem: slow_node}
             exp_annotations:
               summary: 'Node a cannot do its work: slow_node'
-              runbook_url: docs/runbooks/slow-writes.md
+              runbook_page: docs/runbooks/slow-writes.md
 
   - interval: 1m
     input_series:
@@ -215,7 +215,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: The clock of node a differs from cluster time by more than 1 second
-              runbook_url: docs/runbooks/clock.md
+              runbook_page: docs/runbooks/clock.md
 
   - interval: 1m
     input_series:
@@ -233,11 +233,11 @@ tests:
           - exp_labels: {severity: info, namespace: bad}
             exp_annotations:
               summary: Nodes are running 2 different versions
-              runbook_url: docs/runbooks/mixed-versions.md
+              runbook_page: docs/runbooks/mixed-versions.md
           - exp_labels: {severity: info, namespace: commits}
             exp_annotations:
               summary: Nodes are running 2 different versions
-              runbook_url: docs/runbooks/mixed-versions.md
+              runbook_page: docs/runbooks/mixed-versions.md
 
   - interval: 1m
     input_series:
@@ -250,7 +250,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: A task on node a has panicked
-              runbook_url: docs/runbooks/panic.md
+              runbook_page: docs/runbooks/panic.md
 
   - interval: 1m
     input_series:
@@ -264,7 +264,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: A task on node a has panicked
-              runbook_url: docs/runbooks/panic.md
+              runbook_page: docs/runbooks/panic.md
 
   - interval: 1m
     input_series:
@@ -279,7 +279,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: Node a has 14% free disk space left
-              runbook_url: docs/runbooks/disk-space.md
+              runbook_page: docs/runbooks/disk-space.md
 
   # 40 of 100 GB are free. In four hours, `a` would write 36 GB, and `b` 24 GB.
   - interval: 1m
@@ -296,7 +296,7 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: The disk of node a will be full within 4 hours
-              runbook_url: docs/runbooks/disk-space.md
+              runbook_page: docs/runbooks/disk-space.md
 
   - interval: 1m
     input_series:
@@ -309,7 +309,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: The disk of node a is stalled
-              runbook_url: docs/runbooks/slow-writes.md
+              runbook_page: docs/runbooks/slow-writes.md
 
   # Writes slower than 0.2 s, per 1,000: 20 in `bad`, 5 in `good`.
   - interval: 1m
@@ -327,7 +327,7 @@ tests:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations:
               summary: p99 write latency is 300ms
-              runbook_url: docs/runbooks/slow-writes.md
+              runbook_page: docs/runbooks/slow-writes.md
 
   # Failed requests: 10% in `bad`, 4% in `good`.
   - interval: 1m
@@ -345,7 +345,7 @@ tests:
           - exp_labels: {severity: critical, namespace: bad}
             exp_annotations:
               summary: 10% of requests are failing
-              runbook_url: docs/runbooks/failing-requests.md
+              runbook_page: docs/runbooks/failing-requests.md
 
   - interval: 1m
     input_series:
@@ -360,7 +360,7 @@ tests:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations:
               summary: 10% of requests are being throttled
-              runbook_url: docs/runbooks/throttled-requests.md
+              runbook_page: docs/runbooks/throttled-requests.md
 
   # Per minute: 7 denied requests in `bad`, 5 in `good`, and 7 failed logins in `guessed`. In
   # `worse`, the audit log drops entries.
@@ -382,7 +382,7 @@ tests:
           - exp_labels: {severity: warning, namespace: bad}
             exp_annotations: &denied
               summary: Clients are repeatedly failing authentication or authorization
-              runbook_url: docs/runbooks/denied-access.md
+              runbook_page: docs/runbooks/denied-access.md
           - {exp_labels: {severity: warning, namespace: guessed}, exp_annotations: *denied}
           - {exp_labels: {severity: warning, namespace: worse}, exp_annotations: *denied}
 
@@ -397,7 +397,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: Node a is rejecting clients because it is low on client memory
-              runbook_url: docs/runbooks/client-memory.md
+              runbook_page: docs/runbooks/client-memory.md
 
   # The certificates in the next two tests expire in 13, 15, 2 and 4 days. Test time starts at 0.
   - interval: 1m
@@ -411,7 +411,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: The certificate of node a expires within 14 days
-              runbook_url: docs/runbooks/certificate.md
+              runbook_page: docs/runbooks/certificate.md
   - interval: 1m
     input_series:
       - {series: 'kontiki_tls_certificate_expires_seconds{instance="a"}', values: 172800x70}
@@ -423,7 +423,7 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: The certificate of node a expires within 3 days
-              runbook_url: docs/runbooks/certificate.md
+              runbook_page: docs/runbooks/certificate.md
 
   # The leader of `jobs` changes after 10 minutes.
   - interval: 1m
@@ -456,7 +456,7 @@ tests:
           - exp_labels: {severity: warning, queue: jobs}
             exp_annotations:
               summary: The oldest message in queue jobs is 2h 0m 0s old
-              runbook_url: docs/runbooks/waiting-messages.md
+              runbook_page: docs/runbooks/waiting-messages.md
 
   - interval: 1m
     input_series:
@@ -474,7 +474,7 @@ tests:
           - exp_labels: {severity: info, queue: jobs}
             exp_annotations:
               summary: Queue jobs has messages but no longer has consumers
-              runbook_url: docs/runbooks/waiting-messages.md
+              runbook_page: docs/runbooks/waiting-messages.md
 
   # In `once`, a single message fails.
   - interval: 1m
@@ -488,7 +488,7 @@ tests:
           - exp_labels: {severity: warning, queue: jobs}
             exp_annotations:
               summary: Messages in queue jobs are being dead-lettered continuously, or wait for their target
-              runbook_url: docs/runbooks/dead-letters.md
+              runbook_page: docs/runbooks/dead-letters.md
       - {eval_time: 20m, alertname: KontikiDeadLetters, exp_alerts: *dead}
 
   - interval: 1m
@@ -503,7 +503,7 @@ tests:
           - exp_labels: {severity: warning, queue: jobs}
             exp_annotations:
               summary: Messages in queue jobs are being dead-lettered continuously, or wait for their target
-              runbook_url: docs/runbooks/dead-letters.md
+              runbook_page: docs/runbooks/dead-letters.md
 
   - interval: 1m
     input_series:
@@ -522,11 +522,11 @@ tests:
           - exp_labels: {severity: warning, subscription: audit}
             exp_annotations:
               summary: Subscription audit is 1h 30m 0s behind
-              runbook_url: docs/runbooks/consumers-behind.md
+              runbook_page: docs/runbooks/consumers-behind.md
           - exp_labels: {severity: warning, group: billing}
             exp_annotations:
               summary: Group billing is 2h 0m 0s behind
-              runbook_url: docs/runbooks/consumers-behind.md
+              runbook_page: docs/runbooks/consumers-behind.md
 
   # The shard with many keys moves from `a` to `b`. A queue is full for only 3 minutes.
   - interval: 1m
@@ -543,7 +543,7 @@ tests:
           - exp_labels: {severity: warning, limit: idempotency_keys}
             exp_annotations:
               summary: The limit idempotency_keys is 80% used
-              runbook_url: docs/runbooks/throttled-requests.md
+              runbook_page: docs/runbooks/throttled-requests.md
       - {eval_time: 22m, alertname: KontikiRequestsThrottled, exp_alerts: []}
 
   # In `stuck`, a unit stays prepared while its shard's leader moves from `a` to `b`, and is decided
@@ -561,7 +561,7 @@ tests:
           - exp_labels: {severity: warning, namespace: stuck}
             exp_annotations:
               summary: The oldest unfinished transaction is 21m 0s old
-              runbook_url: docs/runbooks/old-transactions.md
+              runbook_page: docs/runbooks/old-transactions.md
       - {eval_time: 30m, alertname: KontikiTransactionOld, exp_alerts: []}
 
   # A rolling restart of three nodes, each down for 3 minutes and not ready for 1 more, fires no
@@ -618,7 +618,7 @@ tests:
           - exp_labels: {severity: warning, namespace: never}
             exp_annotations: &backup
               summary: The cluster has no backup from the last 10m 0s
-              runbook_url: docs/runbooks/backup-old.md
+              runbook_page: docs/runbooks/backup-old.md
           - {exp_labels: {severity: warning, namespace: unknown}, exp_annotations: *backup}
       - eval_time: 26m
         alertname: KontikiBackupOld
@@ -653,11 +653,11 @@ tests:
         alertname: KontikiConsumersBehind
         exp_alerts:
           - exp_labels: {severity: warning, link: slow}
-            exp_annotations: {summary: "Link slow is behind, failing or stopped", runbook_url: docs/runbooks/consumers-behind.md}
+            exp_annotations: {summary: "Link slow is behind, failing or stopped", runbook_page: docs/runbooks/consumers-behind.md}
           - exp_labels: {severity: warning, link: failing}
-            exp_annotations: {summary: "Link failing is behind, failing or stopped", runbook_url: docs/runbooks/consumers-behind.md}
+            exp_annotations: {summary: "Link failing is behind, failing or stopped", runbook_page: docs/runbooks/consumers-behind.md}
           - exp_labels: {severity: warning, namespace: standby}
-            exp_annotations: &link {summary: "A link is behind, failing or stopped", runbook_url: docs/runbooks/consumers-behind.md}
+            exp_annotations: &link {summary: "A link is behind, failing or stopped", runbook_page: docs/runbooks/consumers-behind.md}
           - {exp_labels: {severity: warning, job: kontiki-link}, exp_annotations: *link}
 
   # The node `good` has a few failures, which then stop.
@@ -674,11 +674,11 @@ tests:
           - exp_labels: {severity: warning, instance: a, cause: compaction}
             exp_annotations:
               summary: Log compaction on node a keeps failing
-              runbook_url: docs/runbooks/disk-space.md
+              runbook_page: docs/runbooks/disk-space.md
           - exp_labels: {severity: warning, instance: b, cause: compaction}
             exp_annotations:
               summary: Log compaction on node b keeps failing
-              runbook_url: docs/runbooks/disk-space.md
+              runbook_page: docs/runbooks/disk-space.md
 
   - name: an overloaded node
     interval: 1m
@@ -692,4 +692,55 @@ tests:
           - exp_labels: {severity: warning, instance: a, resource: network}
             exp_annotations:
               summary: "Node a is overloaded: network"
-              runbook_url: docs/runbooks/slow-writes.md
+              runbook_page: docs/runbooks/slow-writes.md
+
+  # Counts before the first scrape. Only `a` has just started.
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_process_uptime_seconds{instance="a"}', values: 10+60x20}
+      - {series: 'kontiki_process_uptime_seconds{instance="b"}', values: 9000+60x20}
+      - {series: 'kontiki_process_panics_total{instance="a"}', values: 1x20}
+      - {series: 'kontiki_process_panics_total{instance="b"}', values: 1x20}
+      - {series: 'kontiki_raft_damaged_replicas_total{instance="a"}', values: 1x20}
+      - {series: 'kontiki_raft_damaged_replicas_total{instance="b"}', values: 1x20}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KontikiPanicked
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A task on node a has panicked
+              runbook_page: docs/runbooks/panic.md
+      - eval_time: 1m
+        alertname: KontikiReplicaFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: Node a has detected corrupt data
+              runbook_page: docs/runbooks/missing-replicas.md
+      - {eval_time: 16m, alertname: KontikiPanicked, exp_alerts: []}
+      - {eval_time: 16m, alertname: KontikiReplicaFailed, exp_alerts: []}
+
+  # Series that begin with a burst. The total of the queue `old` is exported again after a pause.
+  - interval: 1m
+    input_series:
+      - {series: 'kontiki_node_ready{instance="a"}', values: 1x20}
+      - {series: 'kontiki_broker_requests_total{instance="a", verb="delete_topic", outcome="denied"}', values: _x2 500x18}
+      - {series: 'kontiki_broker_queue_dead_lettered_total{instance="a"}', values: 9000x1 9500x9 9600x8}
+      - {series: 'kontiki_broker_queue_dead_letters_total{instance="a", queue="new"}', values: _x2 500x9 600x8}
+      - {series: 'kontiki_broker_queue_dead_letters_total{instance="a", queue="old"}', values: _x2 9000x18}
+    alert_rule_test:
+      - eval_time: 13m
+        alertname: KontikiAccessDenied
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Clients are repeatedly failing authentication or authorization
+              runbook_page: docs/runbooks/denied-access.md
+      - eval_time: 18m
+        alertname: KontikiDeadLetters
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: new}
+            exp_annotations:
+              summary: Messages in queue new are being dead-lettered continuously, or wait for their target
+              runbook_page: docs/runbooks/dead-letters.md

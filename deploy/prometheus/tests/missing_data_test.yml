@@ -18,7 +18,7 @@ tests:
           - exp_labels: {severity: critical, job: kontiki, namespace: bad}
             exp_annotations: &down
               summary: Prometheus cannot scrape any Kontiki node
-              runbook_url: docs/runbooks/node-down.md
+              runbook_page: docs/runbooks/node-down.md
 
   # The labels of running clusters change.
   - interval: 1m
@@ -95,8 +95,8 @@ tests:
           - exp_labels: {severity: warning, job: kontiki, instance: b}
             exp_annotations:
               summary: Node b has no metrics in Prometheus
-              runbook_url: docs/runbooks/node-not-ready.md
+              runbook_page: docs/runbooks/node-not-ready.md
           - exp_labels: {severity: warning, job: kontiki, instance: c}
             exp_annotations:
               summary: Node c has no metrics in Prometheus
-              runbook_url: docs/runbooks/node-not-ready.md
+              runbook_page: docs/runbooks/node-not-ready.md

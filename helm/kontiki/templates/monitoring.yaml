@@ -3,7 +3,7 @@
 {{- /* The labels `namespace` and `service` identify this release in Prometheus. The Prometheus
 Operator gives both to the nodes. */}}
 {{- $service := include "kontiki.nodes" . }}
-{{- $runbooks := .Values.monitoring.runbookUrl | default "docs/runbooks" | trimSuffix "/" }}
+{{- $runbooks := .Values.monitoring.runbookUrl | default "" | trimSuffix "/" }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -69,7 +69,11 @@ spec:
 {{- /* Alert rules and dashboards, if they are packaged with the chart. */}}
 {{- range $path, $_ := .Files.Glob "rules/*.yml" }}
 {{- /* Prometheus evaluates the rules of every release, so each copy selects only its own series. */}}
-{{- $spec := $.Files.Get $path | replace "docs/runbooks/" (print $runbooks "/") | fromYaml }}
+{{- $text := $.Files.Get $path }}
+{{- if $runbooks }}
+{{- $text = replace "runbook_page: docs/runbooks/" (print "runbook_url: " $runbooks "/") $text }}
+{{- end }}
+{{- $spec := fromYaml $text }}
 {{- $scoped := printf "${1}{namespace=%q, service=%q, ${2}}" $.Release.Namespace $service }}
 {{- range $spec.groups }}
 {{- range .rules }}
@@ -91,6 +95,18 @@ spec:
   {{- toYaml $spec | nindent 2 }}
 {{- end }}
 {{- range $path, $_ := .Files.Glob "dashboards/*.json" }}
+{{- $text := $.Files.Get $path }}
+{{- if $runbooks }}
+{{- /* A panel's description names its runbook. */}}
+{{- $board := fromJson $text }}
+{{- range $panel := $board.panels }}
+{{- with regexFind `docs/runbooks/\S+\.md` ($panel.description | default "") }}
+{{- $link := dict "title" "Runbook" "url" (print $runbooks "/" (base .)) "targetBlank" true }}
+{{- $_ := set $panel "links" (list $link) }}
+{{- end }}
+{{- end }}
+{{- $text = toJson $board }}
+{{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -104,6 +120,6 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 data:
-  {{ base $path }}: {{ $.Files.Get $path | replace (quote "docs/runbooks") (toJson $runbooks) | toJson }}
+  {{ base $path }}: {{ toJson $text }}
 {{- end }}
 {{- end }}
