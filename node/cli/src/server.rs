@@ -29,6 +29,9 @@ pub struct Args {
     /// For `kontiki dev`: report readiness only after this file is deleted
     #[arg(long, hide = true, value_name = "FILE")]
     pub dev_pending_file: Option<PathBuf>,
+    /// For `kontiki dev`: reach the peer at the first address through the second (repeatable)
+    #[arg(long, hide = true, value_name = "ADDRESS=ADDRESS")]
+    pub dev_peer_proxy: Vec<String>,
 }
 
 /// Loads the configuration and runs a node until it stops.
@@ -39,9 +42,11 @@ pub fn run(args: Args) -> Result<(), Failure> {
     if let Some(parent) = args.parent_pid {
         kontiki_server::exit_with_parent(parent)?;
     }
+    let proxies = args.dev_peer_proxy.iter().filter_map(|pair| pair.split_once('='));
     let dev = DevOptions {
         advertises_dialed: args.dev_advertise_dialed,
         pending_file: args.dev_pending_file,
+        peer_proxies: proxies.map(|(peer, proxy)| (peer.to_owned(), proxy.to_owned())).collect(),
     };
     kontiki_server::run(load(&args.settings.layers()?, args.insecure)?, dev)
 }

@@ -25,13 +25,20 @@ pub struct PeerDialer {
     options: DialOptions,
     guard: ListenerSecurity,
     channels: Mutex<BTreeMap<String, Channel>>,
+    proxies: BTreeMap<String, String>,
 }
 
 impl PeerDialer {
     /// Creates a dialer whose connections use the TLS settings and peer secret in `guard`.
     #[must_use]
     pub fn new(options: DialOptions, guard: ListenerSecurity) -> Self {
-        Self { options, guard, channels: Mutex::default() }
+        Self { options, guard, channels: Mutex::default(), proxies: BTreeMap::new() }
+    }
+
+    /// Dials each value of `proxies` instead of the peer address that is its key.
+    #[must_use]
+    pub fn with_proxies(self, proxies: BTreeMap<String, String>) -> Self {
+        Self { proxies, ..self }
     }
 
     /// Returns a channel that connects on first use. The kernel closes its connection if sent bytes
@@ -63,6 +70,7 @@ impl PeerDialer {
 
     fn endpoint(&self, address: &str) -> Endpoint {
         let options = &self.options;
+        let address = self.proxies.get(address).map_or(address, String::as_str);
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap_or_else(|error| {
             // This should not happen, because addresses are validated earlier. Return an
             // unreachable endpoint, so that callers get a connection error.
@@ -191,6 +199,14 @@ mod tests {
         peers.dial("a:1");
         peers.dial("c:3");
         assert_eq!(cached_addresses(&peers), ["c:3"]);
+    }
+
+    #[test]
+    fn a_proxy_replaces_only_its_own_address() {
+        let peers = PeerDialer::new(DialOptions::default(), ListenerSecurity::default());
+        let peers = peers.with_proxies([("a:1".to_owned(), "proxy:7".to_owned())].into());
+        let ports = ["a:1", "a:2"].map(|address| peers.endpoint(address).uri().port_u16());
+        assert_eq!(ports, [Some(7), Some(2)]);
     }
 
     #[tokio::test]

@@ -178,6 +178,7 @@ pub async fn broker(
     storage: &Storage,
     security: &TransportSecurity,
     gateways: Vec<(String, String)>,
+    peer_proxies: &BTreeMap<String, String>,
 ) -> Result<(Broker, Committer), Failure> {
     let members = config.node.initial_members.0.iter();
     let initial_members: BTreeMap<NodeId, String> =
@@ -189,11 +190,12 @@ pub async fn broker(
     options.route.connection_reads_max = options.route.connection_reads_max.min(streams_max);
     let rocks = Weak::clone(&storage.rocks);
     let dial = config.server.dial.fit_round_trip(&config.raft);
+    let dialer = PeerDialer::new(dial, security.default_guard(ListenerKind::Nodes));
     let started = Broker::start(kontiki_broker::BrokerConfig {
         spec: spec(config, gateways, storage.encryption.clone()),
         engine: Arc::clone(&storage.engine),
         payloads: Arc::clone(&storage.payloads),
-        dialer: Arc::new(PeerDialer::new(dial, security.default_guard(ListenerKind::Nodes))),
+        dialer: Arc::new(dialer.with_proxies(peer_proxies.clone())),
         clock: Arc::new(now_ms),
         random: Arc::new(kontiki_encryption::random),
         fatal: Arc::new(move |error| fatal(&error, &rocks)),

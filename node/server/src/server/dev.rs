@@ -1,5 +1,6 @@
 //! The behavior that `kontiki dev` requests from its nodes. No setting enables it.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,8 @@ pub struct DevOptions {
     pub advertises_dialed: bool,
     /// The node is not ready until this file is deleted.
     pub pending_file: Option<PathBuf>,
+    /// The addresses to dial instead of those that peers advertise.
+    pub peer_proxies: BTreeMap<String, String>,
 }
 
 impl DevOptions {

@@ -87,8 +87,7 @@ async fn run_node(
     let keys = keys::load(&config)?;
     let data_dir = DataDir::lock(&config.node.data_dir)?;
     components::log_startup(&config, &config.node.data_dir);
-    let metrics = Metrics::default();
-    let state = LifecycleState::default();
+    let (metrics, state) = (Metrics::default(), LifecycleState::default());
     let security = preflight::run(&config)?;
     metrics.register(|registry| security.register(registry, certificates));
     let listeners = Listeners::bind(&config, &metrics, &security).await?;
@@ -113,7 +112,8 @@ async fn run_node(
         () = signals.recv() => return Ok(()),
     };
     metrics.storage(Arc::clone(&storage.engine), Arc::clone(&storage.payloads));
-    let (broker, committer) = components::broker(&config, &storage, &security, gateways).await?;
+    let (broker, committer) =
+        components::broker(&config, &storage, &security, gateways, &dev.peer_proxies).await?;
     broker.set_connections(listeners.registry);
     dev.install(&broker, &config.node, &mut background);
     metrics.register(|registry| broker.register_metrics(registry));
