@@ -271,7 +271,7 @@ pub fn run(cli: Cli, invocation: &Invocation) -> Result<(), Failure> {
     let globals = Globals::from(cli.globals);
     match cli.command {
         Command::Server(args) => server::run(args),
-        Command::Dev(args) => dev::run(args, invocation),
+        Command::Dev(args) => dev::run(args, globals, invocation),
         Command::Client(command) => block_on_command(commands::run(command, globals, invocation)),
         Command::Profile(command) => Ok(commands::manage_profiles(command, globals, invocation)?),
         Command::Recover(args) => block_on_command(commands::recover(args, &globals)),

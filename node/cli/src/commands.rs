@@ -50,7 +50,7 @@ use clap::Subcommand;
 use crate::invocation::Invocation;
 
 pub use error::CommandError;
-pub use globals::{GlobalArgs, Globals, Output, bytes};
+pub use globals::{GlobalArgs, Globals, Output, bytes, ms};
 pub use key::{KeyCommand, run as manage_keys};
 pub use output::print;
 pub use profile::{ProfileCommand, run as manage_profiles};

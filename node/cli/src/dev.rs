@@ -1,6 +1,7 @@
 //! `kontiki dev`: a local multi-node cluster. Each node is a separate process and is not restarted
-//! automatically, so that users can kill one and watch the failover.
+//! automatically, so that users can kill one and watch the failover. `chaos` does so on a schedule.
 
+mod chaos;
 mod definitions;
 mod node;
 mod ports;
@@ -19,14 +20,14 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_broker::dev::APPLYING_DEFINITIONS;
 use kontiki_encryption::{KeyFile, directory};
 use kontiki_server::authority::LocalTls;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
+use self::chaos::{Chaos, ChaosArgs};
 use self::definitions::Definitions;
-use self::node::{Node, NodeProcess};
+use self::node::{Node, NodeProcess, StopSignals};
 use self::ports::{PortArgs, Ports};
 use crate::cli::SettingArgs;
-use crate::commands::{self, discovery};
+use crate::commands::{self, Globals, discovery};
 use crate::config::{Config, ConsoleMode, OFF};
 use crate::exit::{Exit, Failure};
 use crate::invocation::Invocation;
@@ -40,7 +41,7 @@ pub struct Args {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(discovery::NODES_MAX)))]
     pub nodes: u16,
     /// Directory for the data and logs of all nodes; kept on exit and reused on the next start.
-    /// With --listen-all, KONTIKI_DATA_DIR replaces the default
+    /// With --listen-all, KONTIKI_DATA_DIR replaces the default; with --chaos, a temporary one does
     #[arg(long, default_value = "data", value_name = "FOLDER")]
     pub data_dir: PathBuf,
     /// Port flags.
@@ -70,6 +71,9 @@ pub struct Args {
     /// Does not support TLS
     #[arg(long)]
     pub check_ready: bool,
+    /// Chaos flags.
+    #[command(flatten)]
+    pub chaos: ChaosArgs,
 }
 
 impl Args {
@@ -86,11 +90,15 @@ impl Args {
     }
 }
 
-/// Runs the cluster until SIGINT or SIGTERM.
+/// Runs the cluster until SIGINT or SIGTERM, or until the command of `--chaos` exits.
 ///
 /// # Errors
-/// A node fails to start, the definitions cannot be applied, or all nodes have exited.
-pub fn run(mut args: Args, invocation: &Invocation) -> Result<(), Failure> {
+/// A node fails to start, the definitions cannot be applied, all nodes have exited, or the command
+/// has failed.
+pub fn run(mut args: Args, globals: Globals, invocation: &Invocation) -> Result<(), Failure> {
+    if args.chaos.chaos_watchdog {
+        return Ok(chaos::watchdog::run()?);
+    }
     // Spawn the nodes from this thread only: the parent-death signal is sent when the spawning
     // *thread* exits.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -104,6 +112,8 @@ pub fn run(mut args: Args, invocation: &Invocation) -> Result<(), Failure> {
         args.data_dir = std::env::var_os("KONTIKI_DATA_DIR").map_or(args.data_dir, PathBuf::from);
     }
     let config = args.settings();
+    let chaos = args.chaos.chaos.then(|| Chaos::prepare(&mut args, &config, globals, invocation));
+    let chaos = chaos.transpose()?;
     let is_encrypted = args.tls || config.tls.is_required();
     let probe = |port| TcpListener::bind((args.host(), port)).map(drop);
     let ports = args.ports.plan(args.nodes, &config, is_encrypted, probe)?;
@@ -128,7 +138,11 @@ pub fn run(mut args: Args, invocation: &Invocation) -> Result<(), Failure> {
         if args.listen_all {
             print_error(&exposure_warning(&config));
         }
-        Box::pin(supervise(nodes, security, definitions, &gateway_summary(&ports, &config))).await
+        let gateways = gateway_summary(&ports, &config);
+        match chaos {
+            Some(it) => Box::pin(it.run(nodes, security, definitions, &ports, &gateways)).await,
+            None => Box::pin(supervise(nodes, security, definitions, &gateways)).await,
+        }
     })
 }
 
@@ -247,29 +261,16 @@ async fn supervise(
     definitions: Option<Definitions>,
     gateways: &str,
 ) -> Result<(), Failure> {
-    let listen = |kind| signal(kind).context("failed to install a signal handler");
-    let mut terminate = listen(SignalKind::terminate())?;
-    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut signals = StopSignals::new()?;
     let mut running = Vec::with_capacity(nodes.len());
     for node in &nodes {
         running.push(node.start()?);
     }
-    print_status(node_table(&running, if security.is_some() { "https" } else { "http" }));
-    print_status(gateways);
-    print_status(format!("\nexport KONTIKI_BOOTSTRAP={}\n", bootstrap(&nodes)));
-    if let Some(LocalTls { authority, .. }) = &security {
-        let path = std::path::absolute(authority).unwrap_or_else(|_| authority.clone());
-        print_status(format!("export KONTIKI_TLS_CA={}\n", path.display()));
-    }
-    print_status("\n");
-    if profile::IS_DEVELOPMENT {
-        print_status(format!("{}\n", profile::DEVELOPMENT_NOTICE));
-    }
-    print_status("Waiting for the nodes to start; press Ctrl-C to stop the cluster\n");
+    print_addresses(&nodes, &running, security.as_ref(), gateways);
 
     let mut pids: Vec<(u16, u32)> = running.iter().map(|node| (node.id, node.pid)).collect();
     let mut exits: FuturesUnordered<_> =
-        running.into_iter().map(NodeProcess::wait_for_exit).collect();
+        running.into_iter().map(|mut node| async move { node.wait().await }).collect();
     let started = Instant::now();
     let mut ready = std::pin::pin!(become_ready(&nodes, security.as_ref(), definitions));
     let mut waiting = true;
@@ -294,13 +295,32 @@ async fn supervise(
                     return Err(Failure::from(anyhow!("all nodes have exited")));
                 }
             }
-            _ = terminate.recv() => break Ok(()),
-            _ = interrupt.recv() => break Ok(()),
+            _ = signals.recv() => break Ok(()),
         }
     };
     print_status("Stopping the cluster\n");
     node::stop_all(&pids, &mut exits).await;
     result
+}
+
+fn print_addresses(
+    nodes: &[Node],
+    running: &[NodeProcess],
+    security: Option<&LocalTls>,
+    gateways: &str,
+) {
+    print_status(node_table(running, if security.is_some() { "https" } else { "http" }));
+    print_status(gateways);
+    print_status(format!("\nexport KONTIKI_BOOTSTRAP={}\n", bootstrap(nodes)));
+    if let Some(LocalTls { authority, .. }) = security {
+        let path = std::path::absolute(authority).unwrap_or_else(|_| authority.clone());
+        print_status(format!("export KONTIKI_TLS_CA={}\n", path.display()));
+    }
+    print_status("\n");
+    if profile::IS_DEVELOPMENT {
+        print_status(format!("{}\n", profile::DEVELOPMENT_NOTICE));
+    }
+    print_status("Waiting for the nodes to start; press Ctrl-C to stop the cluster\n");
 }
 
 async fn become_ready(

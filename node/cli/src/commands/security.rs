@@ -88,7 +88,7 @@ impl std::fmt::Debug for SecurityArgs {
 
 impl SecurityArgs {
     /// Keeps only the flags whose names are selected.
-    pub(super) fn filter(self, is_selected: impl Fn(&str) -> bool) -> Self {
+    pub(crate) fn filter(self, is_selected: impl Fn(&str) -> bool) -> Self {
         let has_certificate = is_selected("--tls-cert") || is_selected("--tls-key");
         Self {
             tls: self.tls && is_selected("--tls"),
@@ -147,7 +147,7 @@ impl SecurityArgs {
     ///
     /// # Errors
     /// A file cannot be read, or `--user` is set without a password.
-    pub(super) fn load(&self) -> Result<Security, CommandError> {
+    pub(crate) fn load(&self) -> Result<Security, CommandError> {
         let encrypted = self.tls || self.tls_ca.is_some() || self.tls_cert.is_some();
         let mut security = if encrypted || self.tls_name.is_some() {
             Security::tls()

@@ -15,12 +15,23 @@ const TLS_VARIABLES: [&str; 5] =
 const LOGIN_VARIABLES: [&str; 4] =
     ["KONTIKI_USER", "KONTIKI_PASSWORD", "KONTIKI_PASSWORD_FILE", "KONTIKI_TOKEN_FILE"];
 
+/// Returns the environment variables that can only be meant for another cluster.
+pub fn foreign_variables(config: &Config) -> Vec<&'static str> {
+    let mut names = vec!["KONTIKI_PROFILE"];
+    if !config.tls.is_required() {
+        names.extend(TLS_VARIABLES);
+    }
+    if !config.access.enabled {
+        names.extend(LOGIN_VARIABLES);
+    }
+    names
+}
+
 /// A file of definitions that has not been applied yet.
 pub struct Definitions {
     file: PathBuf,
     /// The nodes are not ready while this file exists.
     pending: PathBuf,
-    /// The environment variables that can only be meant for another cluster.
     foreign_variables: Vec<&'static str>,
 }
 
@@ -37,14 +48,7 @@ impl Definitions {
         for node in nodes {
             node.arguments.push(format!("--dev-pending-file={}", pending.display()));
         }
-        let mut foreign_variables = vec!["KONTIKI_PROFILE"];
-        if !config.tls.is_required() {
-            foreign_variables.extend(TLS_VARIABLES);
-        }
-        if !config.access.enabled {
-            foreign_variables.extend(LOGIN_VARIABLES);
-        }
-        Ok(Self { file: file.to_owned(), pending, foreign_variables })
+        Ok(Self { file: file.to_owned(), pending, foreign_variables: foreign_variables(config) })
     }
 
     /// Runs `kontiki apply`, which prints its changes or errors. `authority` is the CA certificate.

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures_util::stream::{Stream, StreamExt as _};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::process::{Child, Command};
+use tokio::signal::unix::{self, SignalKind};
 
 /// Time to wait for a node to exit before killing it. It exceeds the node's own
 /// `server.stop_timeout_ms`.
@@ -89,9 +90,47 @@ fn quoted(word: &str) -> String {
 
 impl NodeProcess {
     /// Waits for the process to exit and returns the node id and exit status.
-    pub async fn wait_for_exit(mut self) -> (u16, ExitStatus) {
+    pub async fn wait(&mut self) -> (u16, ExitStatus) {
         let status = self.child.wait().await;
         (self.id, status.expect("waiting for our own child process cannot fail"))
+    }
+
+    /// Sends a signal, unless the process has been waited for.
+    pub fn signal(&self, number: Signal) {
+        if let Some(pid) = self.child.id() {
+            signal(pid, number);
+        }
+    }
+}
+
+/// Sends a signal to a process, and to its process group if it leads one.
+pub fn signal(pid: u32, number: Signal) {
+    // As a group, 1 would mean all processes.
+    if let Some(pid) = i32::try_from(pid).ok().filter(|pid| *pid > 1).and_then(Pid::from_raw) {
+        let _ = kill_process_group(pid, number).or_else(|_| kill_process(pid, number));
+    }
+}
+
+/// The signals that stop `kontiki dev`.
+pub struct StopSignals {
+    terminate: unix::Signal,
+    interrupt: unix::Signal,
+}
+
+impl StopSignals {
+    /// Installs the handlers.
+    pub fn new() -> anyhow::Result<Self> {
+        let listen = |kind| unix::signal(kind).context("failed to install a signal handler");
+        let terminate = listen(SignalKind::terminate())?;
+        Ok(Self { terminate, interrupt: listen(SignalKind::interrupt())? })
+    }
+
+    /// Waits for SIGTERM or SIGINT.
+    pub async fn recv(&mut self) -> Signal {
+        tokio::select! {
+            _ = self.terminate.recv() => Signal::TERM,
+            _ = self.interrupt.recv() => Signal::INT,
+        }
     }
 }
 
@@ -102,9 +141,8 @@ pub async fn stop_all(
     exits: &mut (impl Stream<Item = (u16, ExitStatus)> + Unpin),
 ) {
     for (_, pid) in pids {
-        let pid = i32::try_from(*pid).ok().and_then(Pid::from_raw);
         // The node may have just exited, but its pid cannot be reused until it is reaped.
-        let _ = pid.map(|pid| kill_process(pid, Signal::TERM));
+        signal(*pid, Signal::TERM);
     }
     let all = async { while exits.next().await.is_some() {} };
     if tokio::time::timeout(STOP_TIMEOUT, all).await.is_err() {

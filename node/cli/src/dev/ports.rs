@@ -56,6 +56,8 @@ pub struct Ports {
     pub gateways: Vec<(&'static Gateway, Vec<u16>)>,
     /// Explanations for gateways that could not use their default ports.
     pub notes: Vec<String>,
+    /// All ports of all nodes, in no order.
+    pub claimed: Vec<u16>,
 }
 
 impl PortArgs {
@@ -110,7 +112,7 @@ impl PortArgs {
                 }
             }
         }
-        Ok(Ports { clients, gateways, notes })
+        Ok(Ports { clients, gateways, notes, claimed: allocator.claimed })
     }
 
     fn requested_port(&self, gateway: &Gateway) -> Option<u16> {

@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use super::READY_POLL_INTERVAL;
 use super::node::Node;
 
-/// Timeout of one readiness request.
+/// Timeout of one request.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between messages about a node that is not ready yet.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Resolves when every node is ready, or is unready only for the reason `expected`. Periodically
 /// prints why a node is not.
@@ -39,24 +39,32 @@ pub(super) async fn all(nodes: &[Node], tls: Option<&Tls>, expected: Option<&str
 /// # Errors
 /// The reason why the node is not ready.
 pub async fn probe(port: u16, tls: Option<&Tls>) -> Result<(), String> {
+    parse_readiness(&get(port, tls, "/readyz").await?)
+}
+
+/// Returns the response to a GET request on a local port, with its status line and headers.
+pub(super) async fn get(port: u16, tls: Option<&Tls>, path: &str) -> Result<String, String> {
     let exchange = async {
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         match tls {
-            None => get_readyz(stream).await,
+            None => request(stream, path).await,
             Some(tls) => {
                 let name = ServerName::try_from("localhost").map_err(io::Error::other)?;
-                get_readyz(tls.connector().connect(name, stream).await?).await
+                request(tls.connector().connect(name, stream).await?, path).await
             }
         }
     };
     let response = tokio::time::timeout(PROBE_TIMEOUT, exchange).await;
-    let response = response.map_err(|_| "the readiness check timed out".to_owned())?;
-    parse_readiness(&response.map_err(|error| error.to_string())?)
+    let response = response.map_err(|_| format!("the request for {path} timed out"))?;
+    response.map_err(|error| error.to_string())
 }
 
-async fn get_readyz(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<String> {
-    let request = "GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    stream.write_all(request.as_bytes()).await?;
+async fn request(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    path: &str,
+) -> io::Result<String> {
+    let head = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+    stream.write_all(head.as_bytes()).await?;
     let mut response = String::new();
     stream.read_to_string(&mut response).await?;
     Ok(response)

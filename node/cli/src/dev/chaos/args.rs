@@ -6,7 +6,7 @@ use std::ffi::OsString;
 #[derive(Debug, clap::Args)]
 pub struct ChaosArgs {
     /// Kill, freeze, restart and isolate nodes, and drop client connections. Each fault waits for
-    /// the cluster to recover from the previous one. The data is temporary, unless --data-dir is set
+    /// the recovery from the previous one. The data is temporary, unless --data-dir is set
     #[arg(long, conflicts_with = "check_ready")]
     pub chaos: bool,
     /// Seed that selects the order, nodes and durations of the faults [default: a random one]
