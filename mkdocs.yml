@@ -151,6 +151,7 @@ nav:
           - reference/tracking.md
           - reference/tracing.md
           - reference/webhooks.md
+          - reference/chaos.md
       - Clients and protocols:
           - reference/compatibility.md
           - reference/python.md
