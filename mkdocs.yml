@@ -88,6 +88,7 @@ nav:
       - operate/cluster.md
       - operate/kubernetes.md
       - operate/configuration.md
+      - operate/simulate.md
       - operate/monitoring.md
       - operate/scale.md
       - operate/backup.md

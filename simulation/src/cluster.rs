@@ -6,7 +6,7 @@
 //! `logs` (log capture), `outages` (when nodes were down or cut off), `addresses` (peer address
 //! resolution), `payloads` (unreadable payloads), `pause` (paused
 //! processes), `clients` (their hosts), and `dialer`, `network` and `socket` (connections between
-//! nodes, and their bandwidth). `upgrade` has their releases.
+//! nodes, and their bandwidth). `upgrade` has their releases, and `majority` the shards' quorums.
 
 mod addresses;
 mod clients;
@@ -16,6 +16,7 @@ mod dump;
 mod health;
 mod links;
 mod logs;
+mod majority;
 mod net;
 mod network;
 mod node;
@@ -124,6 +125,7 @@ pub struct Cluster {
     /// run stops removed nodes immediately.
     lingering: Option<Vec<u32>>,
     links: links::Links,
+    majorities: majority::Majorities,
     sim: Sim<'static>,
     down: BTreeMap<u32, Ms>,
     /// The paused nodes, each with the number of its fault.
@@ -167,6 +169,7 @@ impl Cluster {
             scenario: None,
             lingering: params.keeps_removed_nodes.then(Vec::new),
             links: links::Links::default(),
+            majorities: majority::Majorities::default(),
             down: BTreeMap::new(),
             paused: BTreeMap::new(),
             clients: BTreeMap::new(),
@@ -177,6 +180,7 @@ impl Cluster {
         for id in 1..=cluster.params.nodes {
             cluster.add_node(id, id <= cluster.params.bootstrap_nodes);
         }
+        cluster.apply_round_trips();
         cluster
     }
 

@@ -21,6 +21,7 @@ mod partition;
 mod pause;
 mod rolling;
 mod scenario;
+mod schedule;
 mod upgrade;
 
 use rand::rngs::SmallRng;
@@ -204,7 +205,8 @@ impl Nemesis {
                 break;
             }
         }
-        let steps = upgrade::plan(params, from, number).into_iter();
+        let steps =
+            upgrade::plan(params, from, number).into_iter().chain(schedule::plan(params, from));
         scheduled.extend(steps.filter(|step| !dropped.contains(&step.planned.number)));
         Self { scheduled }
     }

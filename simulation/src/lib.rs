@@ -6,6 +6,7 @@
 //!
 //! * [`entropy`]: deterministic time and random numbers
 //! * [`profile`]: the parameters derived from a seed: nodes, settings, workloads, faults
+//! * [`scenario`]: the files that replace a profile with a user's cluster and faults
 //! * [`cluster`]: the nodes, their network, disks and clocks
 //! * [`faults`]: fault injection, one file for each family
 //! * [`workload`]: the clients, one file for each kind of operation
@@ -30,6 +31,7 @@ pub mod profile;
 pub mod report;
 pub mod run;
 pub mod runner;
+pub mod scenario;
 pub mod workload;
 
 pub use kontiki_checks::{check, history};

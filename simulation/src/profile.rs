@@ -27,6 +27,7 @@ pub use self::sizes::MessageSizes;
 pub use self::upgrade::UpgradePlan;
 use crate::entropy::derive_seed;
 use crate::faults::Scenario;
+use crate::scenario::ScenarioFile;
 use crate::workload::{Suite, Workload};
 
 /// A selection of fault kinds, fault rates and workloads.
@@ -269,6 +270,8 @@ pub struct SeedParams {
     pub kinds: Vec<&'static str>,
     /// The only fault in a run of the `liveness` profile.
     pub scenario: Option<Scenario>,
+    /// The scenario file that describes the cluster and its faults.
+    pub file: Option<ScenarioFile>,
     /// The first feature level, and the steps to the newest.
     pub upgrade: UpgradePlan,
     /// Whether faults follow each other at fixed times, and prefer the first data shard's leader.
@@ -289,6 +292,8 @@ pub struct SeedParams {
     pub link_bytes_per_ms: usize,
     /// The keepalive interval and timeout of control connections.
     pub keepalive_ms: (u64, u64),
+    /// Timeout of a connection attempt to another node.
+    pub connect_timeout_ms: u64,
     /// Duration of a disk read that misses the cache.
     pub read_ms: u64,
     /// Duration of a disk sync.
@@ -425,6 +430,7 @@ impl SeedParams {
             clients,
             kinds,
             scenario: None,
+            file: None,
             upgrade: UpgradePlan::from_level(FeatureLevel::NEWEST),
             is_scripted: false,
             keeps_leaders: false,
@@ -435,6 +441,7 @@ impl SeedParams {
             peer_window_bytes: kontiki_raft::PEER_WINDOW_BYTES,
             link_bytes_per_ms: 1 << 20,
             keepalive_ms: (500, 500),
+            connect_timeout_ms: 500,
             read_ms: 0,
             sync_ms: rng.random_range(1..=8),
             segment_bytes: *[128 << 10, 256 << 10, 1 << 20]

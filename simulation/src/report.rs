@@ -10,6 +10,7 @@ mod excerpt;
 mod failure;
 mod numbers;
 mod outcome;
+pub mod scenario;
 mod shrink;
 pub mod timeline;
 mod totals;

@@ -5,6 +5,7 @@ mod counts;
 mod growth;
 mod moves;
 mod restore;
+mod scenario;
 mod upgrade;
 
 use std::collections::BTreeMap;
@@ -78,11 +79,8 @@ pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evide
     }
     crate::cluster::capture_logs(trace.clone());
     let mut run = Run::new(spec.params.clone(), trace.clone());
-    let violation =
-        run.run_phases(spec, announce).and_then(|()| match check::first_violation(&run.evidence) {
-            Some(violation) => Err(violation),
-            None => Ok(()),
-        });
+    let failed_phase = run.run_phases(spec, announce).err();
+    let violation = failed_phase.or_else(|| check::first_violation(&run.evidence));
     let (hash, events) = trace.hash();
     let operations = counts::operations(&run.evidence);
     let finished = RunResult {
@@ -96,8 +94,9 @@ pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evide
         real_ms: entropy::real_ms() - started,
         operations,
         seen: run.event_counts(),
-        violation: violation.err(),
+        violation,
         died: None,
+        scenario: run.scenario_report(),
     };
     (finished, run.evidence)
 }
@@ -117,6 +116,7 @@ struct Run {
     growth_steps: watch::Sender<u32>,
     initial_voters: growth::InitialVoters,
     moves: moves::MoveLog,
+    schedule_begin: Option<Ms>,
     /// Each client's name and result; the result is `None` while the client is running.
     clients: Vec<(String, ClientResult)>,
 }
@@ -151,6 +151,7 @@ impl Run {
             growth_steps: watch::channel(0).0,
             initial_voters: BTreeMap::new(),
             moves: moves::MoveLog::default(),
+            schedule_begin: None,
             clients: Vec::new(),
         }
     }
@@ -161,12 +162,15 @@ impl Run {
         self.prepare_upgrade()?;
         self.add_clients();
         self.grow()?;
+        self.prepare_schedule()?;
         let begin = self.cluster.now();
         self.nemesis = Nemesis::new(&self.cluster.params, begin, &spec.drop);
         self.evidence.load = self.cluster.params.load_record(begin);
         announce(&self.plan());
         if let Some(scenario) = self.cluster.params.scenario {
             self.run_scenario(scenario)?;
+        } else if self.schedule_begin.is_some() {
+            self.run_schedule()?;
         } else {
             let end = begin + self.cluster.params.work_ms;
             while self.cluster.now() < end {
@@ -355,6 +359,8 @@ impl Run {
     /// Steps the simulation until the most recently added client has finished.
     fn wait_for_last(&mut self, check: &str, within: Ms) -> Result<(), Violation> {
         let (name, cell) = self.clients.pop().expect("a client was just added");
+        // A scenario file can have long round trips, and leave a long backlog.
+        let within = if self.cluster.params.file.is_some() { 20 * within } else { within };
         let end = self.cluster.now() + within;
         while self.cluster.now() < end {
             match result_of(&cell) {
@@ -531,9 +537,11 @@ impl Run {
         });
         self.wait_for_last("final-reading", CLIENTS_MS)?;
         let context = self.context(ClientId(DRAINER), "drainer", |_| (20, 100));
+        // With long round trips, the leases of a large batch would expire before their turn.
+        let batch = if self.cluster.params.file.is_some() { 2 } else { 50 };
         self.add("drainer".to_owned(), async move {
             workload::drain_subscription(&context).await?;
-            workload::drain(context).await
+            workload::drain(context, batch).await
         });
         self.wait_for_last("queues-drained", CLIENTS_MS)?;
         self.evidence.logs =

@@ -5,6 +5,7 @@
 //! * [`RunConfig`]: the inputs of a run; `one` runs in the child process, `child` in the parent
 //! * `parallel`: runs several child processes concurrently
 //! * `batch`, `replay`, `determinism`, `mutants`, `list`: the commands
+//! * `scenario`: the results of scenario files
 //! * `analysis`: failure analysis, which uses [`shrink`]
 //! * `names`: the names accepted on the command line
 //!
@@ -25,6 +26,7 @@ mod parallel;
 mod progress;
 mod replay;
 mod run_config;
+mod scenario;
 mod scratch;
 pub mod terminal;
 

@@ -152,6 +152,8 @@ pub enum Workload {
     SteadyWriter,
     /// Appends to the same partition through every node, about fifty times a second.
     BusyWriter,
+    /// Like `SteadyWriter`, to the given partition of a topic that has one on every shard.
+    ShardWriter(u32),
     /// Writes a few megabytes once, to make snapshots large.
     BallastWriter,
     /// Writes values and tombstones to its own compacted topic, and reads the topic back.
@@ -300,12 +302,14 @@ impl Topics {
         let shared = shared.map(|(topic, partitions)| (topic.to_owned(), partitions));
         let grown =
             suites.contains(&Suite::Growth).then(|| (GROWN_TOPIC.0.to_owned(), GROWN_TOPIC.1));
-        Self {
-            shared: shared.collect(),
-            grown: grown.into_iter().collect(),
-            suites,
-            ..Self::default()
+        let mut topics = Self::default();
+        // The catalog spreads a topic's partitions evenly, so each shard gets a writer.
+        if let Some(Workload::ShardWriter(last)) =
+            clients.iter().rfind(|kind| matches!(kind, Workload::ShardWriter(_)))
+        {
+            topics.stable[0].1 = last + 1;
         }
+        Self { shared: shared.collect(), grown: grown.into_iter().collect(), suites, ..topics }
     }
 }
 
@@ -398,7 +402,8 @@ pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
         Workload::UnitReader => Box::pin(units::read::run(context)).await,
         Workload::QueueProcessor => Box::pin(units::pipelines::run_queue(context)).await,
         Workload::TopicProcessor => Box::pin(units::pipelines::run_topic(context)).await,
-        Workload::SteadyWriter | Workload::BusyWriter => Box::pin(load::write(context)).await,
+        Workload::SteadyWriter | Workload::BusyWriter => Box::pin(load::write(context, 0)).await,
+        Workload::ShardWriter(partition) => Box::pin(load::write(context, partition)).await,
         Workload::BallastWriter => Box::pin(load::store_ballast(context)).await,
         Workload::KafkaTransactions => Box::pin(kafka::run(context)).await?,
         Workload::OutlivingProducer => Box::pin(kafka::outlive_restore(context)).await,

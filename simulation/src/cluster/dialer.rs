@@ -10,7 +10,6 @@ use tonic::transport::{Channel, Endpoint};
 use super::{Connector, Network, Role, lock};
 use crate::profile::SeedParams;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The keepalive timeout of connections for entries and snapshots.
 const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The keepalive timeout of dedicated and accepted connections, in those of a control connection.
@@ -20,6 +19,7 @@ pub(super) struct PeerDialer {
     connector: Connector,
     network: Network,
     keepalive_ms: (u64, u64),
+    connect_timeout: Duration,
     /// The control connection to each address.
     channels: Mutex<BTreeMap<String, Channel>>,
 }
@@ -27,7 +27,8 @@ pub(super) struct PeerDialer {
 impl PeerDialer {
     pub(super) fn new(connector: Connector, network: &Network, params: &SeedParams) -> Self {
         let (network, keepalive_ms) = (network.clone(), params.keepalive_ms);
-        Self { connector, network, keepalive_ms, channels: Mutex::default() }
+        let connect_timeout = Duration::from_millis(params.connect_timeout_ms);
+        Self { connector, network, keepalive_ms, connect_timeout, channels: Mutex::default() }
     }
 
     fn channel(&self, address: &str, role: Role) -> Channel {
@@ -39,7 +40,7 @@ impl PeerDialer {
         };
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .expect("node addresses are valid host:port pairs")
-            .connect_timeout(CONNECT_TIMEOUT)
+            .connect_timeout(self.connect_timeout)
             .http2_keep_alive_interval(Duration::from_millis(interval_ms))
             .keep_alive_timeout(timeout)
             .keep_alive_while_idle(true)

@@ -149,5 +149,14 @@ impl Cluster {
             self.set_latency(&name, &others, latency);
             self.set_loss(&name, &others, 0.0);
         }
+        self.apply_round_trips();
+    }
+
+    /// Sets the latencies between the nodes to those of the scenario file.
+    pub(super) fn apply_round_trips(&mut self) {
+        let Some(file) = self.params.file.clone() else { return };
+        for one in 1..=file.nodes {
+            (1..one).for_each(|other| self.set_fixed_latency(one, other, file.latency(one, other)));
+        }
     }
 }

@@ -328,13 +328,14 @@ impl Node {
     fn spec(&self) -> NodeSpec {
         let address = format!("{}:{KAFKA_PORT}", host(self.id));
         let kafka = self.params.has_kafka_clients().then(|| (KAFKA_LISTENER.to_owned(), address));
+        let zone = self.params.file.as_ref().and_then(|file| file.zone(self.id)).cloned();
         NodeSpec {
             node: NodeId(self.id),
             disk: DiskId([0; 16]),
             peer_address: self.addresses.advertised(self.id),
             client_address: format!("{}:{CLIENT_PORT}", host(self.id)),
             listeners: kafka.into_iter().collect(),
-            rack: self.params.has_kafka_clients().then(|| host(self.id)),
+            rack: zone.or_else(|| self.params.has_kafka_clients().then(|| host(self.id))),
             labels: BTreeMap::new(),
             features: self.upgrade.start(self.id),
         }

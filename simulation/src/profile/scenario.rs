@@ -1,13 +1,37 @@
-//! The parameters of a run with one scripted fault.
+//! The parameters of a run with one scripted fault, or with a scenario file.
 
 use std::time::Duration;
 
-use super::SeedParams;
 use super::overload::DEFAULT_KEEPALIVE_MS;
+use super::{Profile, SeedParams};
 use crate::faults::{SCENARIO, Scenario};
+use crate::scenario::ScenarioFile;
 use crate::workload::Workload;
 
 impl SeedParams {
+    /// Returns the parameters of a scenario file. The first clients write to one shard each.
+    #[must_use]
+    pub fn of_file(seed: u64, file: ScenarioFile) -> Self {
+        use Workload::{IdempotentProducer, QueueSender, QueueWorker, TailingConsumer};
+        let others = [IdempotentProducer, TailingConsumer, QueueSender, QueueWorker, QueueWorker];
+        let calm = Self::common(seed, Profile::Calm, Some(file.nodes), Some(file.duration_ms));
+        // The defaults of `server.dial`, raised as the server raises them.
+        let timeout_ms_min = file.raft.round_trips_ms(10);
+        Self {
+            clients: (0..file.cluster.shards).map(Workload::ShardWriter).chain(others).collect(),
+            latency_max: Duration::from_millis(1),
+            keepalive_ms: (DEFAULT_KEEPALIVE_MS.0, DEFAULT_KEEPALIVE_MS.1.max(timeout_ms_min)),
+            connect_timeout_ms: timeout_ms_min.max(2_000),
+            sync_ms: file.sync_ms.unwrap_or(2),
+            segment_bytes: 2 << 20,
+            raft: file.raft.clone(),
+            broker: file.broker.clone(),
+            cluster: file.cluster.clone(),
+            file: Some(file),
+            ..calm
+        }
+    }
+
     /// Configures a run with one scripted fault: few clients, and one data shard. Also sets the
     /// node count, the duration and the settings that the fault needs.
     pub(super) fn with_scenario(mut self, scenario: Scenario) -> Self {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use kontiki_checks::check::Violation;
 use serde::{Deserialize, Serialize};
 
+use super::scenario::ScenarioReport;
+
 /// One fault of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedFault {
@@ -62,4 +64,7 @@ pub struct RunResult {
     pub violation: Option<Violation>,
     /// Set if the process exited before the run ended: the panic with its location, or the signal.
     pub died: Option<String>,
+    /// The report of a scenario file, if its schedule has begun.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scenario: Option<ScenarioReport>,
 }

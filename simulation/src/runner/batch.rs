@@ -12,8 +12,9 @@ use super::one::OneArgs;
 use super::parallel::{JobEvent, in_parallel};
 use super::progress::{BatchLimit, Progress};
 use super::run_config::RunTemplate;
-use super::{Verdict, clock, names, terminal};
+use super::{Verdict, clock, names, scenario, terminal};
 use crate::report::{Failure, RunResult, Totals};
+use crate::scenario::ScenarioFile;
 
 /// Output format of the results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -33,7 +34,7 @@ const COVERAGE_SEEDS_MIN: u64 = 50;
 /// Arguments of the `run` command.
 #[derive(Debug, Clone, Args)]
 pub struct BatchArgs {
-    /// Number of seeds to run (default: 100).
+    /// Number of seeds to run (default: 100, or 1 with --scenario).
     #[arg(long, value_name = "NUMBER", conflicts_with = "minutes")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: Option<u64>,
@@ -71,14 +72,25 @@ pub struct BatchArgs {
 /// # Errors
 /// Fails if the simulation cannot be run or a failure report cannot be written.
 pub fn run(args: &BatchArgs) -> anyhow::Result<Verdict> {
+    let file = args.template.scenario.as_deref().map(ScenarioFile::load).transpose()?;
     let spawner = Spawner::new(&args.child_args)?;
     let first_seed = args.first_seed.unwrap_or_else(clock::fresh_seed);
     terminal::print_status(&format!(
         "profile {}, first seed {first_seed}, {} parallel runs",
-        args.template.profile,
+        args.template.with_seed(first_seed).name(),
         args.child_args.jobs()
     ));
-    let (totals, failed, wall) = run_all(args, &spawner, first_seed)?;
+    let mut worst = None;
+    let (totals, mut failed, wall) = run_all(args, &spawner, first_seed, &mut worst)?;
+    let worst = worst.filter(|_| file.is_some());
+    if let Some(worst) = &worst {
+        failed.retain(|finished| scenario::explanation(finished).is_none());
+        if args.output == Output::Human {
+            scenario::print(worst);
+            let replay = args.template.with_seed(worst.seed).replay_command();
+            terminal::print(&format!("To draw this run: {replay} --timeline timeline.html\n"));
+        }
+    }
     let shrink = ShrinkArgs {
         runs: if args.no_shrink { 0 } else { args.shrink_runs },
         jobs: args.child_args.jobs(),
@@ -92,7 +104,15 @@ pub fn run(args: &BatchArgs) -> anyhow::Result<Verdict> {
         }
     }
     let unseen = unreached_states(args, &totals);
-    print_results(args.output, first_seed, &totals, wall, &analyzer.failures, &unseen);
+    print_results(
+        args.output,
+        first_seed,
+        &totals,
+        wall,
+        &analyzer.failures,
+        &unseen,
+        worst.as_ref(),
+    );
     Ok(if totals.failed == 0 { Verdict::Passed } else { Verdict::Failed })
 }
 
@@ -100,9 +120,11 @@ fn run_all(
     args: &BatchArgs,
     spawner: &Spawner,
     first_seed: u64,
+    worst: &mut Option<RunResult>,
 ) -> anyhow::Result<(Totals, Vec<RunResult>, Duration)> {
     let batch_limit = match args.minutes {
         Some(minutes) => BatchLimit::Time(Duration::from_secs_f64(minutes * 60.0)),
+        None if args.template.scenario.is_some() => BatchLimit::Seeds(args.seeds.unwrap_or(1)),
         None => BatchLimit::Seeds(args.seeds.unwrap_or(DEFAULT_SEEDS)),
     };
     let stopwatch = clock::Stopwatch::start();
@@ -124,6 +146,10 @@ fn run_all(
             match outcome {
                 ChildOutcome::Finished(finished) => {
                     totals.add(&finished);
+                    if worst.as_ref().map(scenario::severity) < Some(scenario::severity(&finished))
+                    {
+                        *worst = Some(RunResult::clone(&finished));
+                    }
                     if finished.failure().is_some() {
                         failed.push(*finished);
                     }
@@ -146,7 +172,8 @@ fn run_all(
 /// Returns the names of the rare situations that the simulation should test, but that occurred in
 /// none of these runs.
 fn unreached_states(args: &BatchArgs, totals: &Totals) -> Vec<&'static str> {
-    if totals.seeds < COVERAGE_SEEDS_MIN || args.template.profile == "calm" {
+    let has_random_faults = args.template.profile != "calm" && args.template.scenario.is_none();
+    if totals.seeds < COVERAGE_SEEDS_MIN || !has_random_faults {
         return Vec::new();
     }
     let states = names::required_states(&args.template.profile, args.template.unmixed).into_iter();
@@ -160,8 +187,13 @@ fn print_results(
     wall: Duration,
     failures: &[Failure],
     unseen: &[&str],
+    worst: Option<&RunResult>,
 ) {
     match output {
+        Output::Human if worst.is_some() => {
+            let (failed, passed) = (totals.failed, totals.seeds - totals.failed);
+            terminal::print(&format!("{} seeds: {passed} passed, {failed} failed", totals.seeds));
+        }
         Output::Human => {
             terminal::print(&totals.summary(wall));
             for state in unseen {
@@ -175,6 +207,7 @@ fn print_results(
                 "wall_ms": u64::try_from(wall.as_millis()).unwrap_or(u64::MAX),
                 "never_seen": unseen,
                 "failures": failures,
+                "worst_run": worst,
             });
             terminal::print(&json.to_string());
         }

@@ -229,7 +229,7 @@ fn crash_result(
     let config = &args.config;
     let mut finished = printed.unwrap_or_else(|| RunResult {
         seed: config.seed,
-        profile: config.profile.clone(),
+        profile: config.name(),
         mutant: config.mutant.clone(),
         plan: plan.unwrap_or_default(),
         real_ms: u64::try_from(stopwatch.elapsed().as_millis()).unwrap_or(u64::MAX),

@@ -11,6 +11,7 @@ use crate::runner::{
 const EXAMPLES: &str = "Examples:
   kontiki sim run --seeds 1000                       Run 1000 seeds, stop at the first failure
   kontiki sim run --minutes 30 --keep-going          Run for 30 minutes, continue after failures
+  kontiki sim run --scenario lost-zone.toml          Simulate your own cluster and faults
   kontiki sim replay --seed 7 --profile swarm --timeline out.html
   kontiki sim check-determinism --seeds 20
   kontiki sim mutants                                Verify that each mutant is detected
@@ -18,7 +19,7 @@ const EXAMPLES: &str = "Examples:
 Exit status:
    0  All runs passed
    1  An invariant was violated, a run crashed, or a mutant was not detected
-   2  The command line is invalid, or the simulation cannot be run";
+   2  The command line or scenario file is invalid, or the simulation cannot be run";
 
 /// Run Kontiki clusters on a simulated clock, network and disk, and check their invariants
 ///

@@ -49,7 +49,8 @@ pub fn run(args: &DeterminismArgs) -> anyhow::Result<Verdict> {
     let first = args.first_seed.unwrap_or_else(clock::fresh_seed);
     terminal::print_status(&format!(
         "profile {}, {} seeds starting at {first}",
-        args.template.profile, args.seeds
+        args.template.with_seed(first).name(),
+        args.seeds
     ));
     let seeds = (0..args.seeds).map(|count| first.wrapping_add(count));
     let (mut same, mut events, mut different, mut fatal) = (0_u64, 0_u64, None, None);

@@ -15,6 +15,7 @@ use crate::profile::{Profile, Script, SeedParams};
 use crate::report::trace::Trace;
 use crate::report::{Details, Plan, RunResult};
 use crate::run::{Spec, run as simulate};
+use crate::scenario::ScenarioFile;
 
 /// Arguments of the `one` command.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
@@ -85,6 +86,9 @@ pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
 }
 
 fn seed_params(config: &RunConfig) -> anyhow::Result<SeedParams> {
+    if let Some(path) = &config.scenario {
+        return Ok(SeedParams::of_file(config.seed, ScenarioFile::load(path)?));
+    }
     let name = &config.profile;
     if let Some(script) = Script::all().find(|script| script.name == name) {
         let has_overrides = config.nodes.is_some() || config.duration_ms.is_some();
@@ -105,7 +109,7 @@ fn run_from_args(args: &OneArgs) -> anyhow::Result<(RunResult, Details)> {
         found.with_context(|| format!("unknown mutant {name}"))
     });
     let spec = Spec {
-        profile: config.profile.clone(),
+        profile: config.name(),
         params: seed_params(config)?,
         drop: config.drop.to_vec(),
         mutant: mutant.transpose()?,

@@ -9,7 +9,7 @@ use clap::Args;
 use super::analysis::{run_with_details, violated_invariant};
 use super::child::{ChildArgs, ChildOutcome, Spawner};
 use super::run_config::RunConfig;
-use super::{Verdict, terminal};
+use super::{Verdict, scenario, terminal};
 use crate::report::{Details, Failure, RunResult, timeline};
 
 /// Arguments of the `replay` command.
@@ -48,6 +48,12 @@ pub fn run(args: &ReplayArgs) -> anyhow::Result<Verdict> {
         let shown = details.as_ref().map_or(&[][..], |details| &details.shown);
         fs::write(path, timeline::page(&finished, shown, &replay))
             .with_context(|| format!("failed to write {}", path.display()))?;
+    }
+    if args.config.scenario.is_some() {
+        scenario::print(&finished);
+        if scenario::explanation(&finished).is_some() {
+            return Ok(Verdict::Failed);
+        }
     }
     print_result(args, finished, details, replay)
 }

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::FaultNumbers;
 use super::names::{mutant_parser, profile_parser};
 
+/// The flags that a scenario file replaces.
+const PROFILE_FLAGS: [&str; 4] = ["profile", "nodes", "duration_ms", "unmixed"];
+
 /// The settings shared by all simulation runs over a range of seeds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct RunTemplate {
@@ -26,6 +29,9 @@ pub struct RunTemplate {
     /// their clients from all features).
     #[arg(long)]
     pub unmixed: bool,
+    /// TOML file with the nodes, zones, settings and faults to simulate, instead of a profile.
+    #[arg(long, value_name = "FILE", conflicts_with_all = PROFILE_FLAGS)]
+    pub scenario: Option<String>,
 }
 
 impl RunTemplate {
@@ -40,6 +46,7 @@ impl RunTemplate {
             mutant: self.mutant.clone(),
             duration_ms: self.duration_ms,
             unmixed: self.unmixed,
+            scenario: self.scenario.clone(),
         }
     }
 }
@@ -70,9 +77,18 @@ pub struct RunConfig {
     /// their clients from all features).
     #[arg(long)]
     pub unmixed: bool,
+    /// TOML file with the nodes, zones, settings and faults to simulate, instead of a profile.
+    #[arg(long, value_name = "FILE", conflicts_with_all = PROFILE_FLAGS)]
+    pub scenario: Option<String>,
 }
 
 impl RunConfig {
+    /// Returns the profile's name in reports.
+    #[must_use]
+    pub fn name(&self) -> String {
+        if self.scenario.is_some() { "scenario".to_owned() } else { self.profile.clone() }
+    }
+
     /// Returns the command-line arguments that reproduce this run. Values derived from the seed are
     /// omitted, because passing them explicitly could change the run.
     #[must_use]
@@ -80,7 +96,10 @@ impl RunConfig {
         let mut argv = Vec::new();
         let mut add = |flag: &str, value: String| argv.extend([flag.to_owned(), value]);
         add("--seed", self.seed.to_string());
-        add("--profile", self.profile.clone());
+        match &self.scenario {
+            Some(file) => add("--scenario", file.clone()),
+            None => add("--profile", self.profile.clone()),
+        }
         if let Some(nodes) = self.nodes {
             add("--nodes", nodes.to_string());
         }
@@ -99,10 +118,15 @@ impl RunConfig {
         argv
     }
 
-    /// Returns the command that replays this run. None of its arguments needs shell quoting.
+    /// Returns the command that replays this run.
     #[must_use]
     pub fn replay_command(&self) -> String {
-        format!("kontiki sim replay {}", self.arguments().join(" "))
+        let quote = |word: String| {
+            let is_plain = word.chars().all(|c| c.is_alphanumeric() || "-_.,/".contains(c));
+            if is_plain { word } else { format!("'{}'", word.replace('\'', r"'\''")) }
+        };
+        let words = Vec::from_iter(self.arguments().into_iter().map(quote));
+        format!("kontiki sim replay {}", kontiki_text::escape(words.join(" ")))
     }
 }
 

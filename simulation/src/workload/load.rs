@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::all_nodes::{each_node, produce, target_partition};
 use super::{Context, record};
-use crate::history::RecordName;
+use crate::history::{PartitionName, RecordName};
 
 /// Number of large records.
 pub const BALLAST_RECORDS: usize = 50;
@@ -18,8 +18,8 @@ const BALLAST_RECORD_BYTES: usize = 100_000;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Appends small records through each node, one at a time, without retries.
-pub(super) async fn write(context: Context) {
-    let (at, number) = (target_partition(&context), Cell::new(0));
+pub(super) async fn write(context: Context, partition: u32) {
+    let (at, number) = (PartitionName { partition, ..target_partition(&context) }, Cell::new(0));
     let (context, at, number) = (&context, &at, &number);
     each_node(context, context.pace_ms, async |node, rng| {
         let name = RecordName { client: context.id.0, number: number.replace(number.get() + 1) };

@@ -227,11 +227,11 @@ async fn count(context: &Context, queue: &str) -> Option<(Counts, u64)> {
     }
 }
 
-/// Acknowledges all remaining messages until every queue is empty.
+/// Acknowledges all remaining messages until every queue is empty, leasing `batch` at a time.
 ///
 /// # Errors
 /// Fails if the queues are still not empty after the last pass.
-pub async fn drain(mut context: Context) -> Result<(), String> {
+pub async fn drain(mut context: Context, batch: u32) -> Result<(), String> {
     if context.topics.suites.contains(&Suite::Amqp) {
         amqp::drain(&mut context).await?;
         amqp::read_copies(&context).await?;
@@ -245,7 +245,7 @@ pub async fn drain(mut context: Context) -> Result<(), String> {
         for name in &names {
             for _ in 0..DRAIN_RECEIVES_MAX {
                 let wait_ms = if name == SINGLE { 100 } else { 0 };
-                let received = receive(&context, name, 50, wait_ms, 0).await;
+                let received = receive(&context, name, batch, wait_ms, 0).await;
                 if received.is_empty() {
                     break;
                 }

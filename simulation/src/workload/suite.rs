@@ -240,6 +240,7 @@ impl Workload {
             | Self::ShardAdder
             | Self::Restorer => (300, 1_200),
             Self::SteadyWriter | Self::BallastWriter => (40, 160),
+            Self::ShardWriter(_) => (100, 200),
             Self::BusyWriter | Self::BulkProducer => (2, 20),
             Self::Redriver | Self::UnitRecoverer => (500, 3_000),
             Self::IdempotentProducer

@@ -234,6 +234,6 @@ fn the_final_read_drains_a_queue_that_delivers_one_message_at_a_time() {
             decisions: Default::default(),
             growth_steps: watch::Sender::new(0),
         };
-        Box::pin(workload::drain(context)).await.unwrap();
+        Box::pin(workload::drain(context, 50)).await.unwrap();
     });
 }

@@ -17,6 +17,7 @@ fn run_config() -> RunConfig {
         mutant: Some("skip-truncation".to_owned()),
         duration_ms: Some(4_000),
         unmixed: true,
+        scenario: None,
     }
 }
 
@@ -55,6 +56,10 @@ fn invalid_arguments_are_rejected() {
         &["run", "--minutes=0"],
         &["run", "--minutes=nan"],
         &["run", "--jobs=0"],
+        &["run", "--scenario=a.toml", "--profile=calm"],
+        &["run", "--scenario=a.toml", "--nodes=3"],
+        &["run", "--scenario=a.toml", "--duration-ms=1000"],
+        &["replay", "--seed=1", "--scenario=a.toml", "--unmixed"],
         &["replay"],
         &["replay", "--seed=1", "--drop=4-2"],
         &["replay", "--seed=1", "--mutant=none-of-ours"],
@@ -94,4 +99,15 @@ fn replay_command_round_trips() {
 
     let plain = RunConfig { seed: 1, profile: "calm".to_owned(), ..RunConfig::default() };
     assert_eq!(plain.replay_command(), "kontiki sim replay --seed 1 --profile calm");
+}
+
+#[test]
+fn a_scenario_replaces_the_profile_and_is_quoted() {
+    let Ok(Command::Run(args)) = parse(&["run", "--scenario", "Jo's zone.toml"]) else {
+        panic!("`run` with a scenario must parse")
+    };
+    assert_eq!(
+        args.template.with_seed(4).replay_command(),
+        r"kontiki sim replay --seed 4 --scenario 'Jo'\''s zone.toml'"
+    );
 }
