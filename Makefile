@@ -11,6 +11,8 @@ BUILD ?= dev
 # Symlinks to the most recently built binaries.
 BIN := $(CARGO_TARGET_DIR)/bin
 RELEASE := KONTIKI_BIN=$(CARGO_TARGET_DIR)/release/kontiki
+# A separate build keeps the simulator's deliberate bugs out of the server. It needs Linux.
+BUILD_SIMULATOR := [ "$$(uname -s)" != Linux ] || scripts/build release kontiki-sim
 
 # The output directory of `make release`.
 DIST ?= $(CARGO_TARGET_DIR)/dist
@@ -49,12 +51,14 @@ build: ## Compile the fully optimized binary
 package: ## Build a .deb package and a tarball
 	@scripts/prepare package
 	@scripts/build release
+	@$(BUILD_SIMULATOR)
 	@$(RELEASE) scripts/package
 
 .PHONY: release
 release: ## Build the files of a release for this machine in DIST
 	@scripts/prepare package
 	@scripts/build release
+	@$(BUILD_SIMULATOR)
 	@$(RELEASE) scripts/release "$(DIST)"
 
 .PHONY: test-release

@@ -1,7 +1,7 @@
 """Lists the third-party software in the binary, as license notices or as a bill of materials.
 
-The crates are those that `cargo build -p kontiki` links for this machine. Build scripts, macros
-and their dependencies only run during the build, and are omitted.
+The crates are those that `cargo build -p kontiki` links for this machine, and on Linux those of the
+simulator. Build scripts, macros and their dependencies only run during the build, and are omitted.
 """
 
 import argparse
@@ -35,6 +35,7 @@ BUNDLED = {
 # package's copyright file.
 IMAGE_PACKAGES = {
     "libc6": ("LGPL-2.1-or-later", ["/usr/share/common-licenses/LGPL-2.1"]),
+    "libgcc-s1": ("GPL-3.0-or-later WITH GCC-exception-3.1", ["/usr/share/common-licenses/GPL-3"]),
     "ca-certificates": ("MPL-2.0", []),
 }
 
@@ -106,14 +107,15 @@ def crates(target: str, rust_docs: Path) -> list[Component]:
     packages = {(it["name"], it["version"]): it for it in json.loads(metadata)["packages"]}
     # Unlike the metadata, the tree has only the features that this package enables.
     flags = "--locked --package=kontiki --edges=normal,no-proc-macro --prefix=depth --color=never"
+    flags += " --package=kontiki-simulation" if "linux" in target else ""
     tree = output("cargo", "tree", f"--target={target}", *flags.split())
     found: dict[tuple[str, str], Component] = {}
     parents: list[Component] = []
     for depth, name, version in re.findall(r"(?m)^(\d+)(\S+) v(\S+)", tree):
         package, key = packages[name, version], (name, version)
         del parents[int(depth) :]
-        if package["source"] is None and parents:
-            parents.append(parents[0])  # Crates of the workspace count as Kontiki.
+        if package["source"] is None and found:
+            parents.append(next(iter(found.values())))  # Crates of the workspace count as Kontiki.
             continue
         if key not in found:
             texts = crate_texts(package, rust_docs) if parents else []

@@ -64,6 +64,9 @@ def build(program: Path, folder: Path) -> Path:
 def stand_in(tmp_path_factory: pytest.TempPathFactory) -> Path:
     program = tmp_path_factory.mktemp("program") / "kontiki"
     run("cc", "-o", program, DEPLOY / "tests/stand_in.c")
+    # Like the simulator, it needs a library that the server does not.
+    flags = ["-Wl,--no-as-needed", "-lgcc_s"]
+    run("cc", "-o", f"{program}-sim", DEPLOY / "tests/stand_in.c", *flags)
     return program
 
 
@@ -119,7 +122,28 @@ def test_the_package_and_the_tarball_have_what_a_machine_needs(
     for script in ["postinst", "prerm", "postrm"]:
         run("sh", "-n", root / "DEBIAN" / script)
     [glibc] = set(re.findall(r"glibc (\d\.\d+)", (ROOT / "docs/start/install.md").read_text()))
-    assert run("dpkg-deb", "--field", release / DEB, "Depends") == f"adduser, libc6 (>= {glibc})\n"
+    depends = f"adduser, libc6 (>= {glibc}), libgcc-s1\n"
+    assert run("dpkg-deb", "--field", release / DEB, "Depends") == depends
+
+
+def test_the_package_and_the_image_have_the_simulator(
+    release: Path, layer: Path, tmp_path: Path
+) -> None:
+    deb, image = tmp_path / "deb", tmp_path / "image"
+    run("dpkg-deb", "--extract", release / DEB, deb)
+    image.mkdir()
+    run("tar", "-C", image, "-xf", layer)
+    for root in deb, image:
+        run("diff", "-r", ROOT / "simulation/scenarios", root / "usr/share/kontiki/scenarios")
+        assert (root / "usr/bin/kontiki-sim").stat().st_mode & 0o777 == 0o755
+    for library in re.findall(r"/(\S+)", run("ldd", image / "usr/bin/kontiki-sim")):
+        assert (image / library).exists()
+
+
+def test_a_release_needs_the_simulator(stand_in: Path, tmp_path: Path) -> None:
+    alone = str(shutil.copy(stand_in, tmp_path))
+    error = refusal(ROOT / "scripts/release", tmp_path / "out", KONTIKI_BIN=alone)
+    assert "kontiki-sim not found" in error
 
 
 @pytest.mark.parametrize(
@@ -199,6 +223,7 @@ def test_the_notices_and_the_bill_list_the_linked_code(release: Path) -> None:
         "zstd": "Meta Platforms",
         "ring": "BoringSSL",
         "openraft": "Apache License",
+        "turmoil": "Permission is hereby granted",
         "rust-std": "The Rust Project Developers",
         "libstdc++": "GCC RUNTIME LIBRARY EXCEPTION",
         "preact": "Jason Miller",
@@ -207,7 +232,7 @@ def test_the_notices_and_the_bill_list_the_linked_code(release: Path) -> None:
     }.items():
         assert words in found[name], name
     # Crates of tests, build scripts, macros, other systems and the workspace.
-    assert not {"turmoil", "bindgen", "serde_derive", "windows-sys", "kontiki-raft"} & set(found)
+    assert not {"proptest", "bindgen", "serde_derive", "windows-sys", "kontiki-raft"} & set(found)
     needed = {url for it in bill["dependencies"] for url in it["dependsOn"]}
     assert needed == {it["bom-ref"] for it in bill["components"]}
 

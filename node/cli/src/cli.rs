@@ -60,8 +60,8 @@ pub enum Command {
     Bench(kontiki_bench::BenchArgs),
     /// Run deterministic simulations of a cluster
     ///
-    /// Runs the separate program `kontiki-sim`, which `make sim` builds. See `kontiki sim --help`
-    /// for its commands.
+    /// Runs the separate program `kontiki-sim`, which the releases for Linux include. See
+    /// `kontiki sim --help` for its commands.
     #[command(disable_help_flag = true, disable_version_flag = true)]
     Sim(commands::SimArgs),
     /// Print or check the configuration of a node

@@ -28,7 +28,8 @@ pub struct SimArgs {
 pub fn run(args: &SimArgs) -> Result<(), Failure> {
     let program = find().ok_or_else(|| {
         let error = anyhow!(
-            "{PROGRAM} not found next to this executable or in PATH; build it with `make sim`"
+            "{PROGRAM} not found next to this executable or in PATH; the releases for Linux \
+             include it, and `make sim` builds it"
         );
         Failure::new(Exit::Failed, error)
     })?;
