@@ -108,6 +108,7 @@ impl ReadHandler for Services {
                 Request::Peek(peek) => QueueRequest::Peek(peek),
                 Request::Queues(ids) => QueueRequest::Counts(ids),
                 Request::Redrives(queue) => QueueRequest::Redrives(PartitionId(queue)),
+                Request::CheckLeases(queue, all) => QueueRequest::Leases(PartitionId(queue), all),
                 Request::Consumer(consumer) => QueueRequest::Consumer(consumer),
                 Request::GatewayHeartbeat { gateway, digest } => {
                     QueueRequest::Heartbeat { gateway, digest }

@@ -38,6 +38,8 @@ const WAIT_MS_MAX: u32 = 30_000;
 pub const FINAL_RECEIVE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Backoff after a receive that was throttled or had an unknown outcome.
 const RECEIVE_BACKOFF: Duration = Duration::from_millis(500);
+/// The pause after a check of the leases that left the consumer near its limit.
+const LEASE_CHECK_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The future of a receive call.
 pub type ReceiveFuture = BoxFuture<'static, Result<Vec<Message>, Error>>;
@@ -47,6 +49,8 @@ pub type SettleFuture = BoxFuture<'static, Result<Vec<Result<SettlementResult, E
 pub type NotifyFuture = BoxFuture<'static, Result<(), Error>>;
 /// The future of a detach, which tells whether the consumer's messages were released.
 pub type DetachFuture = BoxFuture<'static, Result<bool, Error>>;
+/// The future of a check of leases, with the receipts of those that have ended.
+pub type LeaseCheckFuture = BoxFuture<'static, Result<Vec<String>, Error>>;
 /// A receipt and the result of settling it.
 pub type SettleOutcome = (String, Result<SettlementResult, Error>);
 
@@ -61,6 +65,8 @@ pub trait QueueOperations: Send + Sync + 'static {
     fn release_held(&self, queue: &str, settlements: Vec<Settle>) -> SettleFuture {
         self.settle(queue, settlements)
     }
+    /// Finds the leases that have ended. See [`Session::ended_leases`].
+    fn ended_leases(&self, queue: &str, receipts: Vec<String>) -> LeaseCheckFuture;
     /// Tells the queue that a consumer is still alive. See [`Session::consumer_heartbeat`].
     fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture;
     /// Returns how often a consumer must send heartbeats while it has no receive request in flight.
@@ -87,6 +93,11 @@ impl QueueOperations for Session {
     fn release_held(&self, queue: &str, settlements: Vec<Settle>) -> SettleFuture {
         let (session, queue) = (self.clone(), queue.to_owned());
         Box::pin(async move { session.release_held(&queue, settlements).await })
+    }
+
+    fn ended_leases(&self, queue: &str, receipts: Vec<String>) -> LeaseCheckFuture {
+        let (session, queue) = (self.clone(), queue.to_owned());
+        Box::pin(async move { session.ended_leases(&queue, receipts).await })
     }
 
     fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture {
@@ -146,6 +157,8 @@ pub struct Consumer<Q: QueueOperations = Session> {
     /// messages.
     receiving: Option<ReceiveFuture>,
     pending_heartbeat: Option<NotifyFuture>,
+    lease_check: Option<LeaseCheckFuture>,
+    next_lease_check: Instant,
     settling: FuturesOrdered<BoxFuture<'static, CompletedSettle>>,
     next_tick: Instant,
 }
@@ -163,6 +176,8 @@ impl<Q: QueueOperations> Consumer<Q> {
             throttled: false,
             receiving: None,
             pending_heartbeat: None,
+            lease_check: None,
+            next_lease_check: Instant::now(),
             settling: FuturesOrdered::new(),
             next_tick: Instant::now(),
         }
@@ -228,6 +243,7 @@ impl<Q: QueueOperations> Consumer<Q> {
             if self.receiving.is_none() && can_deliver {
                 self.receiving = self.receive();
             }
+            self.check_leases();
             // No heartbeat timer is needed while a receive request is in flight, because that
             // request counts as a heartbeat.
             let needs_tick = self.receiving.is_none() || self.capacity() < RECEIVE_MESSAGES_MAX;
@@ -250,6 +266,7 @@ impl<Q: QueueOperations> Consumer<Q> {
                     self.pending_heartbeat = None;
                     fatal_heartbeat_error(heartbeat_result)?;
                 }
+                ended = await_optional(&mut self.lease_check) => self.on_leases_checked(ended),
                 // Sleep until a fixed time, so that other events in this loop do not postpone the
                 // heartbeat.
                 () = tokio::time::sleep_until(self.next_tick), if needs_tick => self.tick(),
@@ -269,6 +286,28 @@ impl<Q: QueueOperations> Consumer<Q> {
         if self.capacity() < RECEIVE_MESSAGES_MAX {
             let now_ms = self.queues.time_ms();
             self.unsettled.retain(|_, until_ms| *until_ms > now_ms);
+        }
+    }
+
+    /// Asks the queue which leases have ended, if their limit holds back the consumer's credit.
+    /// Units of work and unary calls settle messages without this consumer's knowledge.
+    fn check_leases(&mut self) {
+        if self.lease_check.is_none() && self.capacity() < self.credit.min(RECEIVE_MESSAGES_MAX) {
+            let receipts = self.unsettled.keys().cloned().collect();
+            let check = self.queues.ended_leases(&self.attachment.queue, receipts);
+            let due = tokio::time::sleep_until(self.next_lease_check);
+            self.lease_check = Some(due.then(|()| check).boxed());
+        }
+    }
+
+    fn on_leases_checked(&mut self, ended: Result<Vec<String>, Error>) {
+        self.lease_check = None;
+        // A failed check is repeated. Heartbeats report the errors that are permanent.
+        for receipt in ended.unwrap_or_default() {
+            self.unsettled.remove(&receipt);
+        }
+        if self.capacity() < RECEIVE_MESSAGES_MAX {
+            self.next_lease_check = Instant::now() + LEASE_CHECK_BACKOFF;
         }
     }
 

@@ -119,13 +119,16 @@ pub struct Error {
     /// With [`Kind::Throttled`] and [`Kind::Unavailable`]: the suggested retry delay in
     /// milliseconds; 0 if there is none.
     pub retry_after_ms: u32,
+    /// After a batch out of sequence: the sequence that its partition expects. With
+    /// [`Code::OFFSET_OUT_OF_RANGE`]: the log start offset, if known.
+    pub resume_at: Option<u64>,
 }
 
 impl Error {
     /// Creates an error without a leader hint or retry delay.
     #[must_use]
     pub fn new(kind: Kind, code: Code, detail: impl Into<String>) -> Self {
-        Self { kind, code, detail: detail.into(), leader: None, retry_after_ms: 0 }
+        Self { kind, code, detail: detail.into(), leader: None, retry_after_ms: 0, resume_at: None }
     }
 
     /// A request field has an invalid value.

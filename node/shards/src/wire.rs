@@ -177,6 +177,9 @@ pub enum Request {
     /// The number of records that each partition deletes at the end of its grace period.
     #[n(47)]
     Expiring(#[n(0)] Vec<u64>),
+    /// Check a queue's leases, each an offset and a number. Requires the level `LEASE_CHECKS`.
+    #[n(53)]
+    CheckLeases(#[n(0)] u64, #[n(1)] Vec<(u64, u64)>),
 }
 
 /// One part of [`Response::Queues`].
@@ -345,6 +348,9 @@ pub enum Response {
     CopiedRanges(#[n(0)] Vec<RangeDigest>),
     #[n(47)]
     Expiring(#[n(0)] Vec<u64>),
+    /// The result of [`Request::CheckLeases`]: whether each lease has ended.
+    #[n(53)]
+    LeasesEnded(#[n(0)] Vec<bool>),
 }
 
 /// One partition's part of [`Response::Fetched`].
@@ -452,6 +458,9 @@ pub struct PartFailure {
     leader: Option<u32>,
     #[n(4)]
     retry_after_ms: u32,
+    /// Earlier releases omit and ignore this field.
+    #[n(5)]
+    resume_at: Option<u64>,
 }
 
 /// A lost batch that was given up.
@@ -474,14 +483,16 @@ impl From<Error> for PartFailure {
             detail: error.detail,
             leader: error.leader.map(|leader| leader.0),
             retry_after_ms: error.retry_after_ms,
+            resume_at: error.resume_at,
         }
     }
 }
 
 impl From<PartFailure> for Error {
     fn from(failed: PartFailure) -> Self {
-        let error = Self::new(Kind::from_number(failed.kind), Code(failed.code), failed.detail);
-        Self { leader: failed.leader.map(NodeId), retry_after_ms: failed.retry_after_ms, ..error }
+        let PartFailure { kind, code, detail, leader, retry_after_ms, resume_at } = failed;
+        let (kind, code, leader) = (Kind::from_number(kind), Code(code), leader.map(NodeId));
+        Self { kind, code, detail, leader, retry_after_ms, resume_at }
     }
 }
 

@@ -238,6 +238,8 @@ impl FeatureLevel {
     pub const INTERRUPTED_CONSUMERS: Self = Self(11);
     /// The feature level from which connected consumers hold credit instead of polling.
     pub const STANDING_CREDIT: Self = Self(11);
+    /// The feature level from which a consumer's node can ask which of its leases have ended.
+    pub const LEASE_CHECKS: Self = Self(11);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(11);
 

@@ -35,6 +35,21 @@ impl Session {
         self.produce_with(request, Semantics::Native)
     }
 
+    /// Returns the number of partitions of a topic that the client is about to write to.
+    ///
+    /// # Errors
+    /// The client may not write to the topic, or it does not exist. This counts as a failed write.
+    pub fn writable_partitions(&self, topic: &str) -> Result<u32, Error> {
+        let count = self.caller.authorize_verb(Verb::Produce, topic).and_then(|()| {
+            self.services.node.catalog.look_up(|catalog| {
+                let found =
+                    catalog.topic_named(topic).ok_or_else(|| Error::unknown_topic(topic))?;
+                Ok(u32::try_from(found.partitions.len()).unwrap_or(u32::MAX))
+            })
+        });
+        count.inspect_err(|error| self.caller.count(Verb::Produce, Some(error)))
+    }
+
     /// Returns whether a partition can accept [`Semantics::KafkaResuming`] batches. Call it only
     /// for a partition that has refused an authorized write.
     #[must_use]

@@ -26,6 +26,19 @@ impl Session {
         self.caller.finish_all(Verb::Settle, result)
     }
 
+    /// Returns those of a gateway's `receipts` whose leases have ended. Like
+    /// [`release_held`](Self::release_held), it checks no permission.
+    ///
+    /// # Errors
+    /// The queue does not exist, or its leader does not respond in time.
+    pub async fn ended_leases(
+        &self,
+        queue: &str,
+        receipts: Vec<String>,
+    ) -> Result<Vec<String>, Error> {
+        self.services.queues.ended_leases(queue, receipts).await
+    }
+
     /// Releases messages that were leased but never delivered, without counting an attempt.
     pub async fn return_undelivered(&self, queue: &str, messages: Vec<Message>) {
         if messages.is_empty() {

@@ -16,6 +16,9 @@ use tonic::metadata::MetadataMap;
 /// time. For short timeouts, the margin is a tenth of the timeout.
 const MARGIN_MAX: Duration = Duration::from_millis(50);
 const MARGIN_DIVISOR: u32 = 10;
+/// A long poll ends this much earlier at most, so that another node's empty response arrives in
+/// time. For short timeouts, the margin is a quarter of the time that is left.
+const POLL_MARGIN_MAX: Duration = Duration::from_millis(500);
 
 /// The time by which the node must respond; `None` if the client set no timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +40,12 @@ impl Deadline {
         let Some(deadline) = self.0 else { return timeout };
         let left = deadline.saturating_duration_since(Instant::now());
         timeout.min(left.max(Duration::from_millis(1)))
+    }
+
+    /// Shortens the wait of a long poll, so that its response arrives before the deadline.
+    pub(super) fn limit_wait(self, wait: Duration) -> Duration {
+        let left = self.limit(Duration::MAX);
+        wait.min(left - (left / 4).min(POLL_MARGIN_MAX))
     }
 
     /// Awaits `outcome` until the deadline.

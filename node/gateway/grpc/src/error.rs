@@ -28,7 +28,7 @@ pub(super) fn codes(kind: Kind) -> (Code, v1::ErrorKind) {
 
 /// Converts an error to its protobuf message. `address` returns the client address of a node.
 pub(super) fn to_wire(error: Error, address: impl FnOnce(NodeId) -> Option<String>) -> v1::Error {
-    let Error { kind, code, detail, leader, retry_after_ms } = error;
+    let Error { kind, code, detail, leader, retry_after_ms, resume_at: _ } = error;
     let leader = leader
         .map(|node| v1::LeaderHint { node_id: node.0, address: address(node).unwrap_or_default() });
     v1::Error {

@@ -7,88 +7,56 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
-use kontiki_proto::latest::access_server::AccessServer;
-use kontiki_proto::latest::backup_server::BackupServer;
-use kontiki_proto::latest::cluster_server::ClusterServer;
-use kontiki_proto::latest::definitions_server::DefinitionsServer;
-use kontiki_proto::latest::events_server::EventsServer;
-use kontiki_proto::latest::exchanges_server::ExchangesServer;
-use kontiki_proto::latest::feeds_server::FeedsServer;
-use kontiki_proto::latest::inspection_server::InspectionServer;
-use kontiki_proto::latest::log_server::LogServer;
-use kontiki_proto::latest::lookups_server::LookupsServer;
-use kontiki_proto::latest::mirrors_server::MirrorsServer;
-use kontiki_proto::latest::pub_sub_server::PubSubServer;
-use kontiki_proto::latest::queue_server::QueueServer;
-use kontiki_proto::latest::requests_server::RequestsServer;
-use kontiki_proto::latest::topics_server::TopicsServer;
-use kontiki_proto::latest::tracking_server::TrackingServer;
-use kontiki_proto::latest::transactions_server::TransactionsServer;
-use tonic::server::NamedService;
+use tonic::codec::CompressionEncoding;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use super::Service;
-
-/// The service names that can be checked. The empty name stands for the whole node.
-const NAMES: &[&str] = &[
-    "",
-    <LogServer<Service> as NamedService>::NAME,
-    <LookupsServer<Service> as NamedService>::NAME,
-    <DefinitionsServer<Service> as NamedService>::NAME,
-    <MirrorsServer<Service> as NamedService>::NAME,
-    <TrackingServer<Service> as NamedService>::NAME,
-    <QueueServer<Service> as NamedService>::NAME,
-    <InspectionServer<Service> as NamedService>::NAME,
-    <ExchangesServer<Service> as NamedService>::NAME,
-    <PubSubServer<Service> as NamedService>::NAME,
-    <FeedsServer<Service> as NamedService>::NAME,
-    <RequestsServer<Service> as NamedService>::NAME,
-    <TransactionsServer<Service> as NamedService>::NAME,
-    <EventsServer<Service> as NamedService>::NAME,
-    <TopicsServer<Service> as NamedService>::NAME,
-    <ClusterServer<Service> as NamedService>::NAME,
-    <AccessServer<Service> as NamedService>::NAME,
-    <BackupServer<Service> as NamedService>::NAME,
-];
+/// Maximum size of a request after its decompression. Health checks need no authentication.
+const REQUEST_BYTES_MAX: usize = 16 << 10;
 
 /// Resolves when the node is about to stop.
 pub(super) type StopFuture = BoxFuture<'static, ()>;
 type ReadyCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 type OnStop = Arc<dyn Fn() -> StopFuture + Send + Sync>;
 
-/// Creates the health service. `poll_interval` is the interval at which `Watch` calls poll the
-/// status.
+/// Creates the health service for the services `names`. `poll_interval` is the interval at which
+/// `Watch` calls poll the status.
 pub(super) fn service(
+    names: Vec<&'static str>,
     ready: ReadyCheck,
     stopped: OnStop,
     poll_interval: Duration,
 ) -> HealthServer<Readiness> {
-    HealthServer::new(Readiness { ready, stopped, poll_interval })
+    HealthServer::new(Readiness { names, ready, stopped, poll_interval })
+        .accept_compressed(CompressionEncoding::Gzip)
+        .max_decoding_message_size(REQUEST_BYTES_MAX)
 }
 
 /// The health service, which reports the node's readiness.
 pub(super) struct Readiness {
+    names: Vec<&'static str>,
     ready: ReadyCheck,
     stopped: OnStop,
     poll_interval: Duration,
 }
 
 impl Readiness {
-    fn status(ready: &ReadyCheck, service: &str) -> ServingStatus {
-        if !NAMES.contains(&service) {
-            return ServingStatus::ServiceUnknown;
-        }
-        if ready() { ServingStatus::Serving } else { ServingStatus::NotServing }
+    /// Whether a service can be checked. The empty name stands for the whole node.
+    fn is_known(&self, service: &str) -> bool {
+        service.is_empty() || self.names.contains(&service)
     }
+}
+
+fn status(ready: &ReadyCheck) -> ServingStatus {
+    if ready() { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 
 /// The state of one `Watch` call.
 struct Watch {
     ready: ReadyCheck,
-    service: String,
+    is_known: bool,
     last_status: Option<ServingStatus>,
     stopped: Option<StopFuture>,
     poll_interval: Duration,
@@ -98,7 +66,8 @@ impl Watch {
     /// Returns the next status change, or `None` once the node has stopped.
     async fn next(mut self) -> Option<(Result<HealthCheckResponse, Status>, Self)> {
         loop {
-            let now = Readiness::status(&self.ready, &self.service);
+            let now =
+                if self.is_known { status(&self.ready) } else { ServingStatus::ServiceUnknown };
             if self.last_status != Some(now) {
                 self.last_status = Some(now);
                 return Some((Ok(HealthCheckResponse { status: now.into() }), self));
@@ -119,18 +88,12 @@ impl Health for Readiness {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
-        let service = request.into_inner().service;
-        match Self::status(&self.ready, &service) {
-            ServingStatus::ServiceUnknown => Err(Status::not_found(format!(
-                "unknown service: expected one of {}, or an empty name",
-                NAMES[1..].join(", ")
-            ))),
-            status @ (ServingStatus::Unknown
-            | ServingStatus::Serving
-            | ServingStatus::NotServing) => {
-                Ok(Response::new(HealthCheckResponse { status: status.into() }))
-            }
+        if !self.is_known(&request.get_ref().service) {
+            let names = self.names.join(", ");
+            let message = format!("unknown service: expected one of {names}, or an empty name");
+            return Err(Status::not_found(message));
         }
+        Ok(Response::new(HealthCheckResponse { status: status(&self.ready).into() }))
     }
 
     type WatchStream =
@@ -142,7 +105,7 @@ impl Health for Readiness {
     ) -> Result<Response<Self::WatchStream>, Status> {
         let watch = Watch {
             ready: Arc::clone(&self.ready),
-            service: request.into_inner().service,
+            is_known: self.is_known(&request.get_ref().service),
             last_status: None,
             stopped: Some((self.stopped)()),
             poll_interval: self.poll_interval,
@@ -172,6 +135,7 @@ mod tests {
         let stop = Arc::new(Notify::new());
         let (is_ready, on_stop) = (Arc::clone(&ready), Arc::clone(&stop));
         let health = Readiness {
+            names: vec!["kontiki.v1.Log", "kontiki.v1.Topics", "kontiki.v1.Cluster"],
             ready: Arc::new(move || is_ready.load(Ordering::SeqCst)),
             stopped: Arc::new(move || Box::pin(Arc::clone(&on_stop).notified_owned())),
             poll_interval: Duration::from_secs(1),

@@ -1,8 +1,9 @@
 //! `kontiki.v1.Log`, with one file per method.
 //!
 //! `decode` converts record batches into individual records for clients that request that format.
-//! `isolation` parses the isolation level of a read.
+//! `isolation` parses the isolation level of a read. `by_key` chooses the partitions of records.
 
+pub(super) mod by_key;
 mod decode;
 mod delete_records;
 mod fetch;

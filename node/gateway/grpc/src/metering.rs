@@ -1,6 +1,7 @@
 //! Counts the memory of every gRPC call against the node's budget, [`Memory`].
 //!
 //! * `costs`: estimates the decoded size of a request from its encoded bytes
+//! * `gzip`: decompresses requests first, so that their real size counts
 //! * `request`: reserves memory before a request is read, and releases it on completion
 //! * `response`: reserves memory for a response until it is written, and sends it in chunks
 //!
@@ -9,6 +10,7 @@
 //! consumer reads continue.
 
 mod costs;
+mod gzip;
 mod request;
 mod response;
 
@@ -31,6 +33,8 @@ use self::response::MeteredResponse;
 const CALL_BYTES: usize = 8 << 10;
 /// Memory reserved for each streaming call, for its tasks and one in-flight response chunk.
 const STREAM_BYTES: usize = 64 << 10;
+/// The header that names the compression of a call's requests.
+const ENCODING_HEADER: &str = "grpc-encoding";
 
 /// Methods that write records or messages. These are rejected first when memory is low.
 const WRITE_METHODS: [&str; 13] = [
@@ -124,11 +128,15 @@ where
             ));
         };
         let reservations = Reservations::new(method.streams && !writes);
-        let (mut parts, body) = request.into_parts();
+        let (mut parts, mut body) = request.into_parts();
         if releases_early {
             parts.extensions.insert(reservations.clone());
         }
         let limits = request::Limits { request_bytes_max: self.request_bytes_max, writes };
+        if parts.headers.get(ENCODING_HEADER).is_some_and(|encoding| encoding == "gzip") {
+            parts.headers.remove(ENCODING_HEADER);
+            body = gzip::decompress(body, Arc::clone(&self.memory), limits);
+        }
         let (memory, costs) = (Arc::clone(&self.memory), Arc::clone(&self.costs));
         let body =
             MeteredRequest::new(body, memory, costs, method.request, limits, reservations.clone());

@@ -31,7 +31,7 @@ pub struct Options {
     /// stops reading the stream; one request is always allowed. 64 KiB ..= 1 GiB; default 16 MiB.
     pub stream_unanswered_bytes_max: usize,
     /// Maximum number of concurrent calls on one connection; the client queues further calls. At
-    /// least 1; default 256.
+    /// least 1; default 4,096.
     pub streams_max: u32,
     /// Maximum encoded size of a response or stream message, even if the request asks for more; the
     /// remainder is left for the next request. A larger record, batch or list entry is returned
@@ -70,7 +70,7 @@ impl Default for Options {
             stream_unanswered_partitions_max: 16_384,
             stream_unanswered_messages_max: 65_536,
             stream_unanswered_bytes_max: 16 << 20,
-            streams_max: 256,
+            streams_max: 4_096,
             answer_bytes_max: 4 << 20,
             decoded_bytes_max: 16 << 20,
             keepalive_interval_ms: 20_000,

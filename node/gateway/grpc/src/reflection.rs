@@ -34,7 +34,8 @@ type V1 = v1::server_reflection_server::ServerReflectionServer<Reflection>;
 type V1Alpha = v1alpha::server_reflection_server::ServerReflectionServer<Reflection>;
 
 fn services() -> (V1, V1Alpha) {
-    (V1::new(Reflection), V1Alpha::new(Reflection))
+    let gzip = tonic::codec::CompressionEncoding::Gzip;
+    (V1::new(Reflection).accept_compressed(gzip), V1Alpha::new(Reflection).accept_compressed(gzip))
 }
 
 /// Returns the file descriptors of the public API and of the health service.

@@ -28,6 +28,7 @@ use kontiki_proto::latest::topics_server::TopicsServer;
 use kontiki_proto::latest::tracking_server::TrackingServer;
 use kontiki_proto::latest::transactions_server::TransactionsServer;
 use tonic::body::Body;
+use tonic::codec::CompressionEncoding;
 use tonic::codegen::{Service, StdError};
 use tonic::server::NamedService as _;
 use tonic::service::Routes;
@@ -51,7 +52,11 @@ struct Layers {
 macro_rules! service {
     ($layers:expr, $server:ident, $bytes_max:expr) => {{
         let bytes_max = $bytes_max;
-        let serve = move |service| $server::from_arc(service).max_decoding_message_size(bytes_max);
+        let serve = move |service| {
+            // `Metered` decompresses requests. This lists gzip in the error for other encodings.
+            let server = $server::from_arc(service).accept_compressed(CompressionEncoding::Gzip);
+            server.max_decoding_message_size(bytes_max)
+        };
         let authenticated = AuthenticatedService::new(&$layers.authenticator, serve);
         let name = $server::<crate::Service>::NAME;
         (name, Metered::new(authenticated, &$layers.broker.memory(), &$layers.costs, bytes_max))
@@ -93,8 +98,9 @@ pub fn routes(
         service!(layers, DefinitionsServer, bytes_max),
         service!(layers, BackupServer, bytes_max),
     ];
+    let names = services.iter().map(|(name, _)| *name).collect();
     let routes = services.into_iter().fold(Routes::default(), add_named);
-    add_standard_services(routes, &layers, options).prepare()
+    add_standard_services(routes, names, &layers, options).prepare()
 }
 
 /// Like [`Routes::add_service`], which takes the name from the type, and so compiles the router's
@@ -130,8 +136,13 @@ where
     }
 }
 
-/// Adds the gRPC health and reflection services.
-fn add_standard_services(routes: Routes, layers: &Layers, options: &Options) -> Routes {
+/// Adds the gRPC health and reflection services to the routes of the services `names`.
+fn add_standard_services(
+    routes: Routes,
+    names: Vec<&'static str>,
+    layers: &Layers,
+    options: &Options,
+) -> Routes {
     let ready = {
         let broker = layers.broker.clone();
         Arc::new(move || broker.is_ready().is_ok())
@@ -145,7 +156,7 @@ fn add_standard_services(routes: Routes, layers: &Layers, options: &Options) -> 
     };
     let poll_interval = Duration::from_millis(options.health_watch_ms);
     reflection::add(
-        routes.add_service(health::service(ready, stopped, poll_interval)),
+        routes.add_service(health::service(names, ready, stopped, poll_interval)),
         &layers.authenticator,
     )
 }

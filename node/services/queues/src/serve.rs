@@ -63,6 +63,7 @@ impl Queues {
             QueueRequest::Peek(asked) => Box::pin(peek(reading, asked)).await,
             QueueRequest::Counts(ids) => counts(self, reading, &ids).await,
             QueueRequest::Redrives(queue) => redrives(reading, queue).await,
+            QueueRequest::Leases(queue, leases) => check_leases(reading, queue, &leases).await,
             QueueRequest::Consumer(event) => {
                 let served = Box::pin(leader::serve_event(self, reading, event));
                 reading.confirm_rejection(served).await.map(Into::into)
@@ -101,6 +102,8 @@ pub enum QueueRequest {
     Counts(Vec<u64>),
     /// List a queue's redrives.
     Redrives(PartitionId),
+    /// Report whether each of these leases, an offset and a lease number, has ended.
+    Leases(PartitionId, Vec<(u64, u64)>),
     /// Report that a consumer is connected to a queue, or has left it.
     Consumer(Consumer),
     /// Keep the consumers of a process attached.
@@ -382,6 +385,22 @@ async fn redrives(reading: &ReadContext<'_>, queue: PartitionId) -> Result<ReadO
     let tasks = reading.read_confirmed(look).await?;
     reading.check_hosted([queue]).await?;
     Ok(Response::Redrives(tasks).into())
+}
+
+async fn check_leases(
+    reading: &ReadContext<'_>,
+    queue: PartitionId,
+    leases: &[(u64, u64)],
+) -> Result<ReadOutput, Error> {
+    let look = |view: &dyn View, space: Space| {
+        // With the earliest time, a lease that an unfinished transaction pins has not ended.
+        let current = |offset| rows::lease(view, space, queue, Offset(offset), i64::MIN);
+        let ended = leases.iter().map(|&(offset, lease)| Ok(current(offset)? != Some(lease)));
+        ended.collect::<StorageResult<Vec<bool>>>()
+    };
+    let ended = reading.read_confirmed(look).await?;
+    reading.check_hosted([queue]).await?;
+    Ok(Response::LeasesEnded(ended).into())
 }
 
 async fn counts(

@@ -2,6 +2,7 @@
 
 use kontiki_state::Rejection;
 use kontiki_state::catalog::LevelTooLow;
+use kontiki_state::partition::WINDOW_BATCHES;
 use kontiki_state::rejection::{
     AccessRejection, ExchangeRejection, SchemaRejection, TransactionRejection,
 };
@@ -21,7 +22,11 @@ impl From<Rejection> for Error {
         } else {
             Code(rejection.code().into())
         };
-        Self::new(kind(&rejection), code, detail(&rejection))
+        let mut error = Self::new(kind(&rejection), code, detail(&rejection));
+        if let Rejection::OutOfOrderSequence { expected, .. } = rejection {
+            error.resume_at = u64::try_from(expected.0).ok();
+        }
+        error
     }
 }
 
@@ -48,6 +53,16 @@ fn detail(rejection: &Rejection) -> String {
         format!(
             "a batch of {bytes} bytes for partition {partition} exceeds the limit of {bytes_max} \
              bytes (message_bytes_max): send smaller batches, or raise the limit"
+        )
+    } else if let Rejection::OutOfOrderSequence { producer, expected, got, .. } = rejection
+        // Sequences wrap around, so half of their range precedes each. A new epoch expects 0.
+        && expected.0 > 0
+        && (expected.0.wrapping_sub(got.0) & i32::MAX) <= i32::MAX / 2
+    {
+        format!(
+            "producer {producer} has already used sequence {got}, and only retries of its last \
+             {WINDOW_BATCHES} batches are recognized: if this is a retry, its records are stored; \
+             send new records with sequence {expected}"
         )
     } else if let Rejection::IsAQueue(_) = rejection {
         "this is a queue, not a topic: use the queue operations (send, receive)".to_owned()

@@ -86,6 +86,8 @@ peer_requests! {
         Request::Queues(queues), Response::Queues(parts) => parts;
     pub Redrives(queue: u64) -> Vec<(u64, RedriveTask)> =
         Request::Redrives(queue), Response::Redrives(tasks) => tasks;
+    pub CheckLeases(queue: u64, leases: Vec<(u64, u64)>) -> Vec<bool> =
+        Request::CheckLeases(queue, leases), Response::LeasesEnded(ended) => ended;
     pub PurgeRefused(queue: u64, before: u64) -> (u64, bool) =
         Request::PurgeRefused { queue, before },
         Response::Purged { removed, more } => (removed, more);

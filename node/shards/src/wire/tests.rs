@@ -157,6 +157,19 @@ fn a_partition_error_round_trips() {
 }
 
 #[test]
+fn an_earlier_release_ignores_the_position_in_an_error() {
+    #[derive(Debug, PartialEq, Decode)]
+    struct Released {
+        #[n(4)]
+        retry_after_ms: u32,
+    }
+    let error = Error { retry_after_ms: 5, resume_at: Some(7), ..Error::stopping() };
+    let bytes = encode(&PartFailure::from(error.clone()));
+    assert_eq!(decode::<Released>(&bytes), Ok(Released { retry_after_ms: 5 }));
+    assert_eq!(decode::<PartFailure>(&bytes).map(Error::from), Ok(error));
+}
+
+#[test]
 fn truncated_or_overlong_requests_are_rejected() {
     let (request, _) = requests().into_iter().next().expect("three");
     let bytes = request.encode();

@@ -25,6 +25,7 @@ impl Request {
             | Self::Attach(_)
             | Self::FeedPauses(_)
             | Self::Redrives(_)
+            | Self::CheckLeases(..)
             | Self::PurgeRefused { .. }
             | Self::SkipDamaged { .. }
             | Self::Group { .. }
@@ -61,6 +62,7 @@ impl Request {
             | Self::Attach(_)
             | Self::FeedPauses(_)
             | Self::Redrives(_)
+            | Self::CheckLeases(..)
             | Self::PurgeRefused { .. }
             | Self::SkipDamaged { .. }
             | Self::Group { .. }

@@ -52,6 +52,10 @@ class ErrorKind(_ErrorKind, metaclass=_ErrorKindEnumTypeWrapper):
       UNKNOWN      DEADLINE_EXCEEDED   the request may or may not have been applied; only an
                                        idempotent producer can safely retry
       INTERNAL     INTERNAL            an internal error on the node; no incorrect data was stored
+
+    gRPC libraries and proxies also report a lost connection as UNAVAILABLE, and that request may
+    have been applied. So retry a write only if it has an id. service_config.json in this directory
+    retries the methods that are always safe, and service_config_with_ids.json adds those writes.
     """
 
 ERROR_KIND_UNSPECIFIED: ErrorKind.ValueType  # 0
@@ -93,7 +97,8 @@ global___LeaderHint = LeaderHint
 @typing.final
 class Error(google.protobuf.message.Message):
     """An error, either inside a response or in the details of a gRPC status (as the only `Any` of the
-    google.rpc.Status in the trailer `grpc-status-details-bin`).
+    google.rpc.Status in the trailer `grpc-status-details-bin`). A call whose items fail individually
+    has the status OK, so a retry policy does not see their errors: check every result.
     """
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor

@@ -122,7 +122,9 @@ global___GroupOffset = GroupOffset
 
 @typing.final
 class JoinGroupRequest(google.protobuf.message.Message):
-    """The fields of a request are processed in the order listed. An empty request is a heartbeat."""
+    """The fields of a request are processed in the order listed. An empty request is a heartbeat. In
+    the first message, a commit is answered after the assignment.
+    """
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 

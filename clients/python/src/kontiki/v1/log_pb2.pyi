@@ -201,9 +201,7 @@ class Record(google.protobuf.message.Message):
     TIMESTAMP_MS_FIELD_NUMBER: builtins.int
     OFFSET_FIELD_NUMBER: builtins.int
     key: builtins.bytes
-    """Absent means null. The client chooses the partition, and sends records with the same key to the
-    same partition.
-    """
+    """Absent means null. The key selects the partition only in `PartitionRecords.records_by_key`."""
     value: builtins.bytes
     """Absent means null (a tombstone for compacted topics)."""
     timestamp_ms: builtins.int
@@ -234,7 +232,23 @@ global___Record = Record
 
 @typing.final
 class ProducerSequence(google.protobuf.message.Message):
-    """Identifies a batch of an idempotent producer, so that a retry is stored once."""
+    """Identifies a batch of an idempotent producer, so that a retry is stored once.
+
+    A partition remembers the sequences of a producer's last five batches, but not their contents. A
+    batch with the sequence and record count of one of them succeeds as a `duplicate` and is not
+    stored, so never use a sequence for other records. Any other unexpected sequence fails with
+    CONFLICT:
+
+      code 106, above `expected_sequence`   An earlier batch is missing. Resend from that sequence.
+      code 106, below `expected_sequence`   If this is a retry, the batch is stored, but its offset
+                                            is no longer known. A new epoch would store it again.
+      code 107                              The first batch is missing, or the partition has evicted
+                                            the producer (producer_expiry_ms, producers_max). Call
+                                            `InitProducer`, and continue at sequence 0. An earlier
+                                            attempt with an unknown outcome may have been stored.
+
+    `Transactions.Commit` with an idempotency key is a simpler way to store records once.
+    """
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
@@ -298,6 +312,7 @@ class PartitionRecords(google.protobuf.message.Message):
     PARTITION_FIELD_NUMBER: builtins.int
     RECORDS_FIELD_NUMBER: builtins.int
     BATCH_FIELD_NUMBER: builtins.int
+    RECORDS_BY_KEY_FIELD_NUMBER: builtins.int
     topic: builtins.str
     partition: builtins.int
     batch: builtins.bytes
@@ -309,6 +324,15 @@ class PartitionRecords(google.protobuf.message.Message):
     def records(self) -> global___RecordSet:
         """Plain records, encoded by the node."""
 
+    @property
+    def records_by_key(self) -> global___RecordSet:
+        """Plain records whose partitions the node chooses as Kafka's Java client does: by the murmur2
+        hash of the key. Records without a key go to one partition, which varies between requests.
+        Each partition gets one batch, which keeps the order of its records. `partition` and
+        `producer` must not be set. The whole request fails if the topic does not exist or the caller
+        may not write to it. Nodes that predate this field fail with INVALID.
+        """
+
     def __init__(
         self,
         *,
@@ -316,10 +340,11 @@ class PartitionRecords(google.protobuf.message.Message):
         partition: builtins.int = ...,
         records: global___RecordSet | None = ...,
         batch: builtins.bytes = ...,
+        records_by_key: global___RecordSet | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["batch", b"batch", "data", b"data", "records", b"records"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["batch", b"batch", "data", b"data", "partition", b"partition", "records", b"records", "topic", b"topic"]) -> None: ...
-    def WhichOneof(self, oneof_group: typing.Literal["data", b"data"]) -> typing.Literal["records", "batch"] | None: ...
+    def HasField(self, field_name: typing.Literal["batch", b"batch", "data", b"data", "records", b"records", "records_by_key", b"records_by_key"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["batch", b"batch", "data", b"data", "partition", b"partition", "records", b"records", "records_by_key", b"records_by_key", "topic", b"topic"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["data", b"data"]) -> typing.Literal["records", "batch", "records_by_key"] | None: ...
 
 global___PartitionRecords = PartitionRecords
 
@@ -340,7 +365,7 @@ class ProduceRequest(google.protobuf.message.Message):
     routing: global___Routing.ValueType
     @property
     def partitions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___PartitionRecords]:
-        """1 to 1,024 partitions."""
+        """1 to 1,024 partitions. `records_by_key` count once for each partition that they go to."""
 
     def __init__(
         self,
@@ -368,6 +393,8 @@ class ProduceResult(google.protobuf.message.Message):
     LOG_START_OFFSET_FIELD_NUMBER: builtins.int
     DUPLICATE_FIELD_NUMBER: builtins.int
     DURABILITY_FIELD_NUMBER: builtins.int
+    EXPECTED_SEQUENCE_FIELD_NUMBER: builtins.int
+    RECORD_INDEXES_FIELD_NUMBER: builtins.int
     topic: builtins.str
     partition: builtins.int
     base_offset: builtins.int
@@ -379,9 +406,15 @@ class ProduceResult(google.protobuf.message.Message):
     duplicate: builtins.bool
     """Whether the batch is a retry of one already stored. `base_offset` is then the original offset."""
     durability: global___Durability.ValueType
+    expected_sequence: builtins.int
+    """With error code 106: the `base_sequence` that the partition expects next."""
     @property
     def error(self) -> kontiki.v1.errors_pb2.Error:
         """Absent on success."""
+
+    @property
+    def record_indexes(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.int]:
+        """For `records_by_key`: the indexes of the records in this batch, in ascending order."""
 
     def __init__(
         self,
@@ -395,10 +428,15 @@ class ProduceResult(google.protobuf.message.Message):
         log_start_offset: builtins.int = ...,
         duplicate: builtins.bool = ...,
         durability: global___Durability.ValueType = ...,
+        expected_sequence: builtins.int | None = ...,
+        record_indexes: collections.abc.Iterable[builtins.int] | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_error", b"_error", "error", b"error"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_error", b"_error", "append_time_ms", b"append_time_ms", "base_offset", b"base_offset", "duplicate", b"duplicate", "durability", b"durability", "error", b"error", "log_start_offset", b"log_start_offset", "offset_known", b"offset_known", "partition", b"partition", "topic", b"topic"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_error", b"_error", "_expected_sequence", b"_expected_sequence", "error", b"error", "expected_sequence", b"expected_sequence"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_error", b"_error", "_expected_sequence", b"_expected_sequence", "append_time_ms", b"append_time_ms", "base_offset", b"base_offset", "duplicate", b"duplicate", "durability", b"durability", "error", b"error", "expected_sequence", b"expected_sequence", "log_start_offset", b"log_start_offset", "offset_known", b"offset_known", "partition", b"partition", "record_indexes", b"record_indexes", "topic", b"topic"]) -> None: ...
+    @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_error", b"_error"]) -> typing.Literal["error"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_expected_sequence", b"_expected_sequence"]) -> typing.Literal["expected_sequence"] | None: ...
 
 global___ProduceResult = ProduceResult
 
@@ -411,7 +449,9 @@ class ProduceResponse(google.protobuf.message.Message):
     correlation_id: builtins.int
     @property
     def results(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___ProduceResult]:
-        """In the order of the request's partitions."""
+        """In the order of the request's partitions. `records_by_key` have one result for each partition
+        that they go to, in ascending order.
+        """
 
     def __init__(
         self,
@@ -435,7 +475,8 @@ class FetchPartition(google.protobuf.message.Message):
     partition: builtins.int
     offset: builtins.int
     """First offset to fetch. An offset below the log start or above the high watermark fails with
-    NOT_FOUND, with the valid range in the error message.
+    NOT_FOUND (code 1012). The result then has `log_start_offset`, unless the partition's leader
+    runs an older release.
     """
     max_bytes: builtins.int
     """Maximum bytes from this partition; 0 means 1 MiB. At least one batch is always returned."""

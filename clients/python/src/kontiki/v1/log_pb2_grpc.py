@@ -124,7 +124,7 @@ class LogServicer(object):
 
     def Produce(self, request, context):
         """Appends records to one or more partitions. Partitions succeed or fail individually: check every
-        result. The records of one `PartitionRecords` are stored atomically, as one batch.
+        result. Each result is for one batch, which is stored atomically.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -133,7 +133,9 @@ class LogServicer(object):
     def ProduceStream(self, request_iterator, context):
         """Streaming version of Produce. Requests start in the order sent, and responses are sent in
         completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-        are appended in that order. The node stops reading while 1,024 requests are in flight.
+        are appended in that order. The node stops reading while 1,024 requests are in flight. An
+        idempotent producer should have at most five batches per partition in flight; see
+        `ProducerSequence`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

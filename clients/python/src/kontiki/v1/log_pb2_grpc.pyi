@@ -59,7 +59,7 @@ class LogStub:
         kontiki.v1.log_pb2.ProduceResponse,
     ]
     """Appends records to one or more partitions. Partitions succeed or fail individually: check every
-    result. The records of one `PartitionRecords` are stored atomically, as one batch.
+    result. Each result is for one batch, which is stored atomically.
     """
 
     ProduceStream: grpc.StreamStreamMultiCallable[
@@ -68,7 +68,9 @@ class LogStub:
     ]
     """Streaming version of Produce. Requests start in the order sent, and responses are sent in
     completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-    are appended in that order. The node stops reading while 1,024 requests are in flight.
+    are appended in that order. The node stops reading while 1,024 requests are in flight. An
+    idempotent producer should have at most five batches per partition in flight; see
+    `ProducerSequence`.
     """
 
     Fetch: grpc.UnaryUnaryMultiCallable[
@@ -167,7 +169,7 @@ class LogAsyncStub:
         kontiki.v1.log_pb2.ProduceResponse,
     ]
     """Appends records to one or more partitions. Partitions succeed or fail individually: check every
-    result. The records of one `PartitionRecords` are stored atomically, as one batch.
+    result. Each result is for one batch, which is stored atomically.
     """
 
     ProduceStream: grpc.aio.StreamStreamMultiCallable[
@@ -176,7 +178,9 @@ class LogAsyncStub:
     ]
     """Streaming version of Produce. Requests start in the order sent, and responses are sent in
     completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-    are appended in that order. The node stops reading while 1,024 requests are in flight.
+    are appended in that order. The node stops reading while 1,024 requests are in flight. An
+    idempotent producer should have at most five batches per partition in flight; see
+    `ProducerSequence`.
     """
 
     Fetch: grpc.aio.UnaryUnaryMultiCallable[
@@ -279,7 +283,7 @@ class LogServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.log_pb2.ProduceResponse, collections.abc.Awaitable[kontiki.v1.log_pb2.ProduceResponse]]:
         """Appends records to one or more partitions. Partitions succeed or fail individually: check every
-        result. The records of one `PartitionRecords` are stored atomically, as one batch.
+        result. Each result is for one batch, which is stored atomically.
         """
 
     @abc.abstractmethod
@@ -290,7 +294,9 @@ class LogServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[collections.abc.Iterator[kontiki.v1.log_pb2.ProduceResponse], collections.abc.AsyncIterator[kontiki.v1.log_pb2.ProduceResponse]]:
         """Streaming version of Produce. Requests start in the order sent, and responses are sent in
         completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-        are appended in that order. The node stops reading while 1,024 requests are in flight.
+        are appended in that order. The node stops reading while 1,024 requests are in flight. An
+        idempotent producer should have at most five batches per partition in flight; see
+        `ProducerSequence`.
         """
 
     @abc.abstractmethod

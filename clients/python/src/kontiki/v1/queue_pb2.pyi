@@ -997,7 +997,9 @@ class ReceiveRequest(google.protobuf.message.Message):
     lease_ms: builtins.int
     """Lease duration, 1 ms to 7 days; 0 means the queue's `lease_ms`."""
     wait_ms: builtins.int
-    """Time to wait for the first message, at most 60,000."""
+    """Time to wait for the first message, at most 60,000. The wait ends shortly before an earlier
+    gRPC deadline.
+    """
     consumer: builtins.str
     """Consumer id, at most 128 bytes. Required if the queue is exclusive or has a single active
     consumer. Calls with the same id count as one consumer.
@@ -1141,7 +1143,8 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
     """First message only: the lease duration, as in `ReceiveRequest`."""
     credit: builtins.int
     """Allows the server to send this many more messages. Outstanding credit is limited to 10,000. A
-    stream also holds at most 10,000 unexpired leases that it has not settled.
+    stream also holds at most 10,000 leases. Those that end elsewhere, such as in a unit of work,
+    stop counting within about a second (below feature level 11, only when they would expire).
     """
     consumer: builtins.str
     """First message only: the consumer id, as in `ReceiveRequest`. If empty, the node generates a

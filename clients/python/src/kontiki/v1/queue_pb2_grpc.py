@@ -242,7 +242,9 @@ class QueueServicer(object):
     def Receive(self, request, context):
         """Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
         except with UNKNOWN: the response may have been lost, and its messages are then redelivered
-        only after their leases expire.
+        only after their leases expire. The same is true after a lost connection, so prefer
+        `ReceiveAttempt`. Each waiting call is one of the 4,096 that a connection can have at a time
+        (the node's `grpc.streams_max`).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -261,7 +263,8 @@ class QueueServicer(object):
         """Streams messages. The client grants credit (a number of messages) and settles messages on the
         same stream. When the stream ends, unsettled messages are released immediately. They count as
         failed if the client closed the stream, disconnected or sent an invalid request, but not if the
-        node stops or cannot continue.
+        node stops or cannot continue. Leases from `ReceiveAttempt` outlast a connection and a node,
+        which suits long jobs better.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -130,7 +130,9 @@ class QueueStub:
     ]
     """Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
     except with UNKNOWN: the response may have been lost, and its messages are then redelivered
-    only after their leases expire.
+    only after their leases expire. The same is true after a lost connection, so prefer
+    `ReceiveAttempt`. Each waiting call is one of the 4,096 that a connection can have at a time
+    (the node's `grpc.streams_max`).
     """
 
     ReceiveAttempt: grpc.UnaryUnaryMultiCallable[
@@ -149,7 +151,8 @@ class QueueStub:
     """Streams messages. The client grants credit (a number of messages) and settles messages on the
     same stream. When the stream ends, unsettled messages are released immediately. They count as
     failed if the client closed the stream, disconnected or sent an invalid request, but not if the
-    node stops or cannot continue.
+    node stops or cannot continue. Leases from `ReceiveAttempt` outlast a connection and a node,
+    which suits long jobs better.
     """
 
     Acknowledge: grpc.UnaryUnaryMultiCallable[
@@ -298,7 +301,9 @@ class QueueAsyncStub:
     ]
     """Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
     except with UNKNOWN: the response may have been lost, and its messages are then redelivered
-    only after their leases expire.
+    only after their leases expire. The same is true after a lost connection, so prefer
+    `ReceiveAttempt`. Each waiting call is one of the 4,096 that a connection can have at a time
+    (the node's `grpc.streams_max`).
     """
 
     ReceiveAttempt: grpc.aio.UnaryUnaryMultiCallable[
@@ -317,7 +322,8 @@ class QueueAsyncStub:
     """Streams messages. The client grants credit (a number of messages) and settles messages on the
     same stream. When the stream ends, unsettled messages are released immediately. They count as
     failed if the client closed the stream, disconnected or sent an invalid request, but not if the
-    node stops or cannot continue.
+    node stops or cannot continue. Leases from `ReceiveAttempt` outlast a connection and a node,
+    which suits long jobs better.
     """
 
     Acknowledge: grpc.aio.UnaryUnaryMultiCallable[
@@ -494,7 +500,9 @@ class QueueServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[kontiki.v1.queue_pb2.ReceiveResponse, collections.abc.Awaitable[kontiki.v1.queue_pb2.ReceiveResponse]]:
         """Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
         except with UNKNOWN: the response may have been lost, and its messages are then redelivered
-        only after their leases expire.
+        only after their leases expire. The same is true after a lost connection, so prefer
+        `ReceiveAttempt`. Each waiting call is one of the 4,096 that a connection can have at a time
+        (the node's `grpc.streams_max`).
         """
 
     @abc.abstractmethod
@@ -517,7 +525,8 @@ class QueueServicer(metaclass=abc.ABCMeta):
         """Streams messages. The client grants credit (a number of messages) and settles messages on the
         same stream. When the stream ends, unsettled messages are released immediately. They count as
         failed if the client closed the stream, disconnected or sent an invalid request, but not if the
-        node stops or cannot continue.
+        node stops or cannot continue. Leases from `ReceiveAttempt` outlast a connection and a node,
+        which suits long jobs better.
         """
 
     @abc.abstractmethod

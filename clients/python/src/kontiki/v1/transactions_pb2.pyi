@@ -272,7 +272,9 @@ class UnitWrite(google.protobuf.message.Message):
     APPEND_FIELD_NUMBER: builtins.int
     @property
     def produce(self) -> kontiki.v1.log_pb2.PartitionRecords:
-        """Appends records to a partition, as one batch. They must not name a producer."""
+        """Appends records to a partition, as one batch. They must not name a producer. In the numbers
+        of writes in error messages, `records_by_key` count once for each partition that they go to.
+        """
 
     @property
     def send(self) -> global___UnitWrite.Send:
@@ -411,6 +413,7 @@ class UnitWriteResult(google.protobuf.message.Message):
     SENT_FIELD_NUMBER: builtins.int
     PUBLISHED_FIELD_NUMBER: builtins.int
     APPENDED_FIELD_NUMBER: builtins.int
+    PARTITIONS_FIELD_NUMBER: builtins.int
     base_offset: builtins.int
     """For `produce`: the offset of the first record. The others follow consecutively."""
     @property
@@ -425,6 +428,10 @@ class UnitWriteResult(google.protobuf.message.Message):
     def appended(self) -> kontiki.v1.events_pb2.AppendResponse:
         """For `append`: the position and revisions."""
 
+    @property
+    def partitions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[kontiki.v1.log_pb2.ProduceResult]:
+        """For `records_by_key`: the topic, partition, offset and record indexes of each batch."""
+
     def __init__(
         self,
         *,
@@ -432,9 +439,10 @@ class UnitWriteResult(google.protobuf.message.Message):
         sent: kontiki.v1.queue_pb2.SendResponse | None = ...,
         published: kontiki.v1.exchange_pb2.PublishResponse | None = ...,
         appended: kontiki.v1.events_pb2.AppendResponse | None = ...,
+        partitions: collections.abc.Iterable[kontiki.v1.log_pb2.ProduceResult] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["appended", b"appended", "base_offset", b"base_offset", "published", b"published", "result", b"result", "sent", b"sent"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["appended", b"appended", "base_offset", b"base_offset", "published", b"published", "result", b"result", "sent", b"sent"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["appended", b"appended", "base_offset", b"base_offset", "partitions", b"partitions", "published", b"published", "result", b"result", "sent", b"sent"]) -> None: ...
     def WhichOneof(self, oneof_group: typing.Literal["result", b"result"]) -> typing.Literal["base_offset", "sent", "published", "appended"] | None: ...
 
 global___UnitWriteResult = UnitWriteResult

@@ -62,7 +62,7 @@ async fn run(
     let ended = tokio::select! {
         biased;
         error = service.session.ended() => Err(error),
-        ended = serve_member(service, &mut member, requests, responses) => ended,
+        ended = serve_member(service, &mut member, first, requests, responses) => ended,
     };
     match ended {
         Ok(StreamEnd::Left) => member.leave().await,
@@ -83,13 +83,18 @@ async fn run(
     }
 }
 
-/// Serves the member until the client leaves or disconnects, or the group removes it.
+/// Serves the member until the client leaves or disconnects, or the group removes it. `first` has
+/// the remaining fields of the request that joined.
 async fn serve_member(
     service: &Service,
     member: &mut Membership,
+    first: v1::JoinGroupRequest,
     requests: impl Stream<Item = Result<v1::JoinGroupRequest, Status>> + Send,
     responses: &ResponseSender,
 ) -> Result<StreamEnd, Error> {
+    // Those fields apply after the join, which is complete with the member's first event.
+    let mut awaits_join = first != v1::JoinGroupRequest::default();
+    let requests = futures_util::stream::iter([Ok(first)]).chain(requests);
     tokio::pin!(requests);
     let bytes_max = service.options.answer_bytes_max;
     loop {
@@ -100,7 +105,7 @@ async fn serve_member(
             Ok::<_, Error>((permit, member.next().await?))
         };
         tokio::select! {
-            request = requests.next() => match request {
+            request = requests.next(), if !awaits_join => match request {
                 Some(Ok(request)) => {
                     let leaves = request.leave;
                     handle_request(service, member, request, responses).await?;
@@ -112,6 +117,7 @@ async fn serve_member(
             },
             next_event = next_event => {
                 let (permit, event) = next_event?;
+                awaits_join = false;
                 let mut messages = match event {
                     MembershipEvent::Unchanged => vec![v1::JoinGroupResponse::default()],
                     MembershipEvent::Assigned(assignment) => {

@@ -174,7 +174,10 @@ fn split_result(
     let FetchedPartition { topic, partition, outcome } = fetched;
     let base = v1::FetchedPartition { topic, partition, ..Default::default() };
     match outcome {
-        Err(cause) => (v1::FetchedPartition { error: Some(error(cause)), ..base }, None),
+        Err(cause) => {
+            let log_start_offset = cause.resume_at.unwrap_or(0);
+            (v1::FetchedPartition { error: Some(error(cause)), log_start_offset, ..base }, None)
+        }
         Ok(fetched) => {
             let head = v1::FetchedPartition {
                 high_watermark: fetched.high_watermark,

@@ -13,30 +13,44 @@ use kontiki_proto::latest as v1;
 use kontiki_proto::latest::partition_records::Data as WireData;
 use kontiki_records::{Compression, Header, Producer};
 
+use super::by_key;
 use crate::call::Call;
 use crate::deadline::Deadline;
 use crate::{Service, fields};
 
-/// The topic and partition of each entry in a request, used to label the results.
-pub(super) type PartitionKeys = Vec<(String, u32)>;
-
 pub(super) async fn produce(
     service: &Service,
-    request: v1::ProduceRequest,
+    mut request: v1::ProduceRequest,
     call: Call,
 ) -> Result<v1::ProduceResponse, Error> {
-    let correlation_id = request.correlation_id;
-    let keys = partition_keys(&request);
+    let (correlation_id, mut results) = (request.correlation_id, empty_results(&request));
+    split_by_key(service, &mut request, &mut results)?;
     let started =
         self::parse_request(request, call.deadline).and_then(|it| service.session.produce(it));
     let outcomes = started?.await;
-    Ok(response(correlation_id, keys, outcomes, |error| service.wire_error(error)))
+    Ok(response(correlation_id, results, outcomes, |error| service.wire_error(error)))
 }
 
-/// Returns the topic and partition of each entry in a request, up to the maximum number allowed.
-pub(super) fn partition_keys(request: &v1::ProduceRequest) -> PartitionKeys {
-    let named = request.partitions.iter().take(bounds::PARTITIONS_MAX);
-    named.map(|records| (records.topic.clone(), records.partition)).collect()
+/// Returns a result without an outcome for each entry, up to the maximum number allowed.
+pub(super) fn empty_results(request: &v1::ProduceRequest) -> Vec<v1::ProduceResult> {
+    request.partitions.iter().take(bounds::PARTITIONS_MAX).map(by_key::empty_result).collect()
+}
+
+/// Replaces each entry that has `records_by_key`, and its result, with one for each partition.
+pub(super) fn split_by_key(
+    service: &Service,
+    request: &mut v1::ProduceRequest,
+    results: &mut Vec<v1::ProduceResult>,
+) -> Result<(), Error> {
+    if request.partitions.iter().any(by_key::is_requested) {
+        let mut batches = Vec::new();
+        for (index, entry) in std::mem::take(&mut request.partitions).into_iter().enumerate() {
+            batches.extend(by_key::split(service, format_args!("partitions[{index}]"), entry)?);
+            fields::check_count("partitions", batches.len())?;
+        }
+        (*results, request.partitions) = batches.into_iter().unzip();
+    }
+    Ok(())
 }
 
 /// Validates a produce request and converts it for the broker.
@@ -75,7 +89,8 @@ pub(crate) fn records_from_wire(
     let data = match data {
         Some(WireData::Batch(batch)) => Data::Batch(batch),
         Some(WireData::Records(set)) => Data::Records(record_set(field, set)?),
-        None => {
+        // `by_key::split` has replaced that variant.
+        Some(WireData::RecordsByKey(_)) | None => {
             let field = format!("{field}.data");
             return Err(Error::invalid(&field, "absent", "records or a batch"));
         }
@@ -115,21 +130,22 @@ fn record(record: v1::Record) -> Record {
     Record { key, value, headers, timestamp_ms }
 }
 
-/// Builds the response, with one result per partition.
+/// Builds the response, by adding each partition's outcome to its result.
 pub(super) fn response(
     correlation_id: u64,
-    keys: PartitionKeys,
+    mut results: Vec<v1::ProduceResult>,
     outcomes: Vec<Result<ProduceAck, Error>>,
     error: impl Fn(Error) -> v1::Error,
 ) -> v1::ProduceResponse {
-    let results = keys
-        .into_iter()
-        .zip(outcomes)
-        .map(|((topic, partition), outcome)| match outcome {
-            Ok(produced) => success_result(topic, partition, &produced),
-            Err(cause) => error_result(topic, partition, error(cause)),
-        })
-        .collect();
+    for (result, outcome) in results.iter_mut().zip(outcomes) {
+        match outcome {
+            Ok(produced) => set_success(result, &produced),
+            Err(cause) => {
+                result.expected_sequence = cause.resume_at.and_then(|it| u32::try_from(it).ok());
+                result.error = Some(error(cause));
+            }
+        }
+    }
     v1::ProduceResponse { correlation_id, results }
 }
 
@@ -137,38 +153,27 @@ pub(super) fn response(
 /// partition, and at least one result.
 pub(super) fn rejection_response(
     correlation_id: u64,
-    keys: PartitionKeys,
+    mut results: Vec<v1::ProduceResult>,
     error: &v1::Error,
 ) -> v1::ProduceResponse {
-    let keys = if keys.is_empty() { vec![(String::new(), 0)] } else { keys };
-    let results = keys
-        .into_iter()
-        .map(|(topic, partition)| error_result(topic, partition, error.clone()))
-        .collect();
+    results.resize_with(results.len().max(1), Default::default);
+    for result in &mut results {
+        result.error = Some(error.clone());
+    }
     v1::ProduceResponse { correlation_id, results }
 }
 
-fn success_result(topic: String, partition: u32, produced: &ProduceAck) -> v1::ProduceResult {
-    let durability = match produced.durability {
+fn set_success(result: &mut v1::ProduceResult, produced: &ProduceAck) {
+    result.set_durability(match produced.durability {
         Durability::None => v1::Durability::None,
         Durability::Leader => v1::Durability::Leader,
         Durability::QuorumFsync => v1::Durability::QuorumFsync,
-    };
-    v1::ProduceResult {
-        topic,
-        partition,
-        error: None,
-        base_offset: produced.base_offset.unwrap_or_default(),
-        offset_known: produced.base_offset.is_some(),
-        append_time_ms: produced.append_time_ms,
-        log_start_offset: produced.log_start_offset,
-        duplicate: produced.duplicate,
-        durability: durability.into(),
-    }
-}
-
-fn error_result(topic: String, partition: u32, error: v1::Error) -> v1::ProduceResult {
-    v1::ProduceResult { topic, partition, error: Some(error), ..Default::default() }
+    });
+    result.base_offset = produced.base_offset.unwrap_or_default();
+    result.offset_known = produced.base_offset.is_some();
+    result.append_time_ms = produced.append_time_ms;
+    result.log_start_offset = produced.log_start_offset;
+    result.duplicate = produced.duplicate;
 }
 
 #[cfg(test)]

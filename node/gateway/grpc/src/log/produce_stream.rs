@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::produce::{parse_request, partition_keys, rejection_response, response};
+use super::produce::{empty_results, parse_request, rejection_response, response, split_by_key};
 use crate::call::{Call, Responses};
 use crate::deadline::Deadline;
 use crate::metering::Reservations;
@@ -59,21 +59,21 @@ impl PipelineHandler<v1::ProduceRequest, v1::ProduceResponse> for ProduceHandler
         self.reservations.next()
     }
 
-    fn start(&self, write: v1::ProduceRequest) -> BoxFuture<'static, v1::ProduceResponse> {
-        let correlation_id = write.correlation_id;
-        let keys = partition_keys(&write);
+    fn start(&self, mut write: v1::ProduceRequest) -> BoxFuture<'static, v1::ProduceResponse> {
+        let (correlation_id, mut results) = (write.correlation_id, empty_results(&write));
         let service = self.service.clone();
-        let started =
-            parse_request(write, self.deadline).and_then(|it| service.session.produce(it));
+        let started = split_by_key(&service, &mut write, &mut results)
+            .and_then(|()| parse_request(write, self.deadline))
+            .and_then(|it| service.session.produce(it));
         match started {
             Err(error) => {
                 let rejection =
-                    rejection_response(correlation_id, keys, &service.wire_error(error));
+                    rejection_response(correlation_id, results, &service.wire_error(error));
                 std::future::ready(rejection).boxed()
             }
             Ok(outcomes) => async move {
                 let outcomes = outcomes.await;
-                response(correlation_id, keys, outcomes, |error| service.wire_error(error))
+                response(correlation_id, results, outcomes, |error| service.wire_error(error))
             }
             .boxed(),
         }

@@ -18,7 +18,7 @@ use super::costs::{DecodeCosts, SizeScanner};
 use crate::error::plain_status;
 
 /// Size of the prefix of each gRPC message: compression flag and length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 /// Fixed amount of memory reserved for each gRPC message, on top of the amount for its size.
 const MESSAGE_BYTES: usize = 4 << 10;
 /// Bytes of memory reserved per byte of a request. It is in memory twice: as received, and as
@@ -84,7 +84,7 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    fn purpose(self, bytes: usize) -> Purpose {
+    pub(super) fn purpose(self, bytes: usize) -> Purpose {
         if self.writes {
             Purpose::Write
         } else if bytes <= SMALL_BYTES {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::io::Write as _;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -53,6 +54,15 @@ fn framed(message: &impl prost::Message) -> Vec<u8> {
     let bytes = message.encode_to_vec();
     let length = u32::try_from(bytes.len()).expect("within limits").to_be_bytes();
     [&[0][..], &length, &bytes].concat()
+}
+
+/// Like [`framed`], with gzip.
+fn compressed(message: &impl prost::Message) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(&message.encode_to_vec()).expect("writes to memory");
+    let bytes = encoder.finish().expect("writes to memory");
+    let length = u32::try_from(bytes.len()).expect("within limits").to_be_bytes();
+    [&[1][..], &length, &bytes].concat()
 }
 
 async fn next(body: &mut Body) -> Option<Result<Frame<Bytes>, Status>> {
@@ -117,6 +127,12 @@ impl Fixture {
         self.service.call(request).await.expect("the service is infallible")
     }
 
+    async fn produce_with_gzip(&mut self, bytes: &[u8]) -> http::Response<Body> {
+        let request = http::Request::post(PRODUCE).header(ENCODING_HEADER, "gzip");
+        let request = request.body(Body::new(ChunkedBody::new(bytes, 1_000))).expect("is valid");
+        self.service.call(request).await.expect("the service is infallible")
+    }
+
     fn peak(&self) -> usize {
         *self.service.service.peak.lock().expect("not poisoned")
     }
@@ -166,6 +182,46 @@ async fn millions_of_empty_records_are_rejected_before_decoding() {
     assert!(status.message().contains("broker.memory.client_bytes_max"), "{}", status.message());
     assert!(body.left() > chunks / 2, "{} of {chunks} left", body.left());
     drop(response);
+    assert_eq!(fixture.memory.used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn compressed_and_plain_messages_are_passed_on_as_plain_ones() {
+    let (first, second) = (produce(vec![record(5_000)]), produce(vec![]));
+    let sent = [compressed(&first), framed(&second), compressed(&second)].concat();
+    let expected = [framed(&first), framed(&second), framed(&second)].concat();
+    for chunk in [1, 7, usize::MAX] {
+        let limits = request::Limits { request_bytes_max: MIB, writes: true };
+        let body = Body::new(ChunkedBody::new(&sent, chunk));
+        let (mut body, mut got) = (gzip::decompress(body, memory(8 * MIB), limits), Vec::new());
+        while let Some(frame) = next(&mut body).await {
+            got.push(frame.expect("not an error").into_data().expect("data"));
+        }
+        assert_eq!(got.concat(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compressed_request_counts_with_its_real_size() {
+    let mut fixture = fixture(64 * MIB, b"");
+    let valid = compressed(&produce(vec![record(MIB)]));
+    assert!(fixture.produce_with_gzip(&valid).await.headers().is_empty(), "the call succeeds");
+    assert!(fixture.peak() > 2 * MIB, "{}", fixture.peak());
+    let declaring = |size: usize| {
+        let size = u32::try_from(size).expect("within limits").to_le_bytes();
+        [&valid[..valid.len() - 4], &size[..]].concat()
+    };
+    let empty_records = compressed(&produce(vec![v1::Record::default(); MIB]));
+    for (request, code, text) in [
+        (empty_records, Code::InvalidArgument, "broker.memory.client_bytes_max"),
+        (declaring(64 * MIB + 1), Code::OutOfRange, "exceeds the limit"),
+        (declaring(100), Code::InvalidArgument, "corrupt"),
+        (declaring(2 * MIB), Code::InvalidArgument, "corrupt"),
+    ] {
+        let status = status(&fixture.produce_with_gzip(&request).await);
+        assert_eq!(status.code(), code, "{status}");
+        assert!(status.message().contains(text), "{status}");
+    }
     assert_eq!(fixture.memory.used(), 0);
 }
 

@@ -51,10 +51,10 @@ impl Service {
         } = request;
         fields::non_empty("queue", &queue)?;
         let lease_ms = parse_lease(lease_ms)?;
-        // Stop waiting at the deadline, so that no message is leased to a client that has timed
+        // Stop waiting before the deadline, so that no message is leased to a client that has timed
         // out.
-        let wait = deadline.limit(Duration::from_millis(wait_ms.into()));
-        let wait_ms = if wait_ms == 0 { 0 } else { u32::try_from(wait.as_millis()).unwrap_or(0) };
+        let wait = deadline.limit_wait(Duration::from_millis(wait_ms.into()));
+        let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(wait_ms);
         let max = max_messages.max(1);
         let receive = Receive {
             queue,

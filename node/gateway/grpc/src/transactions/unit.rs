@@ -18,19 +18,27 @@ use v1::unit_write_result::Result as WireResult;
 use crate::events::{append_from_wire, appended_to_wire};
 use crate::exchange::publications_from_wire;
 use crate::groups::offset_from_wire;
-use crate::log::records_from_wire;
+use crate::log::{by_key, records_from_wire};
 use crate::queue::{messages_from_wire, send_results, settlement_from_wire};
 use crate::{Service, fields, size};
+
+/// Maximum number of batches into which a unit's `records_by_key` are split.
+const BATCHES_BY_KEY_MAX: usize = 4_096;
+
+/// For each write of a unit, the results of its `records_by_key`, so far without offsets.
+type ResultsByKey = Vec<Vec<v1::ProduceResult>>;
 
 pub(super) async fn commit(
     service: &Service,
     request: v1::CommitUnitRequest,
 ) -> Result<v1::CommitUnitResponse, Error> {
-    let unit = unit_from_wire(request.unit)?;
+    let (unit, by_key) = unit_from_wire(service, request.unit)?;
     let UnitOutcome { id, duplicate, writes } = service.session.commit_unit(unit).await?;
     let mut response = v1::CommitUnitResponse::default();
     (response.transaction_id, response.duplicate) = (id.to_string(), duplicate);
-    response.results = writes.into_iter().map(|write| service.write_result(write)).collect();
+    let mut outcomes = writes.into_iter();
+    let results = by_key.into_iter().map_while(|it| service.write_result(it, &mut outcomes));
+    response.results = results.collect();
     // A client that cannot read the response would report a committed unit as failed.
     if size::with_envelope(&response) > service.options.answer_bytes_max {
         response.results = Vec::new();
@@ -42,7 +50,7 @@ pub(super) async fn prepare(
     service: &Service,
     request: v1::PrepareUnitRequest,
 ) -> Result<v1::PrepareUnitResponse, Error> {
-    let unit = unit_from_wire(request.unit)?;
+    let (unit, _) = unit_from_wire(service, request.unit)?;
     let UnitOutcome { id, duplicate, .. } = service.session.prepare_unit(unit).await?;
     let mut response = v1::PrepareUnitResponse::default();
     (response.transaction_id, response.duplicate) = (id.to_string(), duplicate);
@@ -50,9 +58,23 @@ pub(super) async fn prepare(
 }
 
 impl Service {
-    fn write_result(&self, outcome: WriteOutcome) -> v1::UnitWriteResult {
+    /// Takes the outcomes of the next write: one for each of its `partitions`, or else one.
+    fn write_result(
+        &self,
+        partitions: Vec<v1::ProduceResult>,
+        outcomes: &mut impl Iterator<Item = WriteOutcome>,
+    ) -> Option<v1::UnitWriteResult> {
         let mut wire = v1::UnitWriteResult::default();
-        wire.result = match outcome {
+        wire.partitions = partitions;
+        for result in &mut wire.partitions {
+            if let WriteOutcome::Produced(offset) = outcomes.next()? {
+                (result.base_offset, result.offset_known) = (offset, true);
+            }
+        }
+        if !wire.partitions.is_empty() {
+            return Some(wire);
+        }
+        wire.result = match outcomes.next()? {
             WriteOutcome::Produced(offset) => Some(WireResult::BaseOffset(offset)),
             WriteOutcome::Sent(sent) => {
                 Some(WireResult::Sent(v1::SendResponse { results: send_results(sent) }))
@@ -64,23 +86,49 @@ impl Service {
             WriteOutcome::Appended(it) => Some(WireResult::Appended(appended_to_wire(it))),
             WriteOutcome::Done => None,
         };
-        wire
+        Some(wire)
     }
 }
 
-fn unit_from_wire(unit: Option<v1::Unit>) -> Result<Unit, Error> {
+fn unit_from_wire(
+    service: &Service,
+    unit: Option<v1::Unit>,
+) -> Result<(Unit, ResultsByKey), Error> {
     let unit = unit.ok_or_else(|| Error::invalid("unit", "absent", "a unit of work"))?;
-    let convert = |(index, write): (usize, v1::UnitWrite)| {
-        write_from_wire(write).map_err(|error| error.about(format_args!("writes[{index}]")))
-    };
-    let writes = unit.writes.into_iter().enumerate().map(convert).collect::<Result<_, _>>()?;
+    let (mut writes, mut by_key, mut batches) = (Vec::new(), Vec::new(), 0);
+    for (index, write) in unit.writes.into_iter().enumerate() {
+        let results = add_write(service, write.write, &mut writes)
+            .map_err(|error| error.about(format_args!("writes[{index}]")))?;
+        batches += results.len();
+        fields::in_range("the number of batches by key", batches, BATCHES_BY_KEY_MAX)?;
+        by_key.push(results);
+    }
     let key = unit.key.map(|key| IdempotencyKey {
         name: key.name,
         fingerprint: key.fingerprint,
         result: key.result,
         retention: duration(key.retention_ms),
     });
-    Ok(Unit { writes, key, timeout: duration(unit.timeout_ms.into()) })
+    Ok((Unit { writes, key, timeout: duration(unit.timeout_ms.into()) }, by_key))
+}
+
+/// Converts a write. `records_by_key` become one write per partition, and return their results.
+fn add_write(
+    service: &Service,
+    write: Option<Write>,
+    writes: &mut Vec<UnitWrite>,
+) -> Result<Vec<v1::ProduceResult>, Error> {
+    let mut results = Vec::new();
+    match write {
+        Some(Write::Produce(entry)) if by_key::is_requested(&entry) => {
+            for (result, batch) in by_key::split(service, format_args!("produce"), entry)? {
+                writes.push(write_from_wire(Some(Write::Produce(batch)))?);
+                results.push(result);
+            }
+        }
+        other => writes.push(write_from_wire(other)?),
+    }
+    Ok(results)
 }
 
 /// Converts milliseconds; 0 selects the default and returns `None`.
@@ -88,8 +136,8 @@ fn duration(ms: u64) -> Option<Duration> {
     (ms > 0).then(|| Duration::from_millis(ms))
 }
 
-fn write_from_wire(write: v1::UnitWrite) -> Result<UnitWrite, Error> {
-    match write.write {
+fn write_from_wire(write: Option<Write>) -> Result<UnitWrite, Error> {
+    match write {
         Some(Write::Produce(records)) => {
             let PartitionRecords { topic, partition, data } =
                 records_from_wire(format_args!("produce"), records)?;

@@ -10,7 +10,8 @@ use std::time::Duration;
 use kontiki_broker::Session;
 use kontiki_broker::queues::{Attachment, Departure, Receive, Settle};
 use kontiki_gateway::consumer::{
-    DetachFuture, NotifyFuture, QueueOperations, RECEIVE_MESSAGES_MAX, ReceiveFuture, SettleFuture,
+    DetachFuture, LeaseCheckFuture, NotifyFuture, QueueOperations, RECEIVE_MESSAGES_MAX,
+    ReceiveFuture, SettleFuture,
 };
 
 use super::settings::Strategy;
@@ -106,6 +107,10 @@ impl QueueOperations for Dispatch {
 
     fn release_held(&self, queue: &str, settlements: Vec<Settle>) -> SettleFuture {
         QueueOperations::release_held(&self.session, queue, settlements)
+    }
+
+    fn ended_leases(&self, queue: &str, receipts: Vec<String>) -> LeaseCheckFuture {
+        QueueOperations::ended_leases(&self.session, queue, receipts)
     }
 
     fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture {

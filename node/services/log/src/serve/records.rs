@@ -348,5 +348,6 @@ fn out_of_range(offset: u64, state: &PartitionState) -> Error {
         "offset {offset} is out of range: the log has {start} to {end}; use an offset in this \
          range, or start from the earliest or latest offset"
     );
-    Error::new(Kind::NotFound, Code::OFFSET_OUT_OF_RANGE, detail)
+    let error = Error::new(Kind::NotFound, Code::OFFSET_OUT_OF_RANGE, detail);
+    Error { resume_at: Some(start.0), ..error }
 }

@@ -21,6 +21,7 @@ use crate::consumers::millis;
 use crate::delivery::leased::Leased;
 use crate::limits::CONSUMER_BYTES_MAX;
 use crate::lookup::{queue_error, unknown_queue};
+use crate::messages::receipt::Receipt;
 use crate::state::Queues;
 
 /// Maximum heartbeat interval of a consumer that is not receiving.
@@ -82,6 +83,28 @@ impl Queues {
             || settings.is_transient()
             || self.node.supports(FeatureLevel::STORED_CONSUMERS);
         if is_needed { self.attach(consumer).await } else { Ok(()) }
+    }
+
+    /// Returns those of a consumer's `receipts` whose leases have ended; none below the feature
+    /// level [`LEASE_CHECKS`](FeatureLevel::LEASE_CHECKS).
+    ///
+    /// # Errors
+    /// Unknown queue, invalid receipt, or no leader in time.
+    #[boxed]
+    pub async fn ended_leases(
+        &self,
+        queue: &str,
+        receipts: Vec<String>,
+    ) -> Result<Vec<String>, Error> {
+        if !self.node.supports(FeatureLevel::LEASE_CHECKS) {
+            return Ok(Vec::new());
+        }
+        let ((location, _), deadline) = (self.queue(queue)?, self.node.default_deadline());
+        let leases =
+            receipts.iter().map(|it| Receipt::decode(it).map(|it| (it.offset.0, it.lease)));
+        let request = call::CheckLeases(location.partition.0, leases.collect::<Result<_, _>>()?);
+        let (ended, _) = self.node.read_partition(location, request, deadline).await?;
+        Ok(receipts.into_iter().zip(ended).filter_map(|(it, ended)| ended.then_some(it)).collect())
     }
 
     /// Attaches a consumer, unless it is known to be attached.

@@ -31,7 +31,9 @@ fn valid_request() -> v1::ProduceRequest {
 fn record_set_mut(request: &mut v1::ProduceRequest) -> &mut v1::RecordSet {
     match &mut request.partitions[0].data {
         Some(WireData::Records(set)) => set,
-        Some(WireData::Batch(_)) | None => panic!("the fixture request has records"),
+        Some(WireData::Batch(_) | WireData::RecordsByKey(_)) | None => {
+            panic!("the fixture request has records")
+        }
     }
 }
 
@@ -153,9 +155,13 @@ fn records_keep_all_fields_and_are_not_copied() {
     assert_eq!(headers, [(&b"a"[..], None), (&b"a"[..], Some(Bytes::new()))]);
 }
 
+fn named(topic: &str, partition: u32) -> v1::ProduceResult {
+    v1::ProduceResult { topic: topic.to_owned(), partition, ..Default::default() }
+}
+
 #[test]
 fn results_are_in_request_order() {
-    let names = vec![("t".to_owned(), 1), ("t".to_owned(), 2), ("u".to_owned(), 0)];
+    let names = vec![named("t", 1), named("t", 2), named("u", 0)];
     let stored = ProduceAck {
         base_offset: Some(0),
         append_time_ms: 11,
@@ -181,12 +187,12 @@ fn results_are_in_request_order() {
 #[test]
 fn a_rejection_has_one_result_per_partition_and_at_least_one() {
     let error = crate::error::to_wire(Error::throttled("x", 1, 5), |_| None);
-    let some = rejection_response(1, vec![("t".to_owned(), 1), ("t".to_owned(), 2)], &error);
+    let some = rejection_response(1, vec![named("t", 1), named("t", 2)], &error);
     assert_eq!(some.results.iter().map(|r| r.partition).collect::<Vec<_>>(), [1, 2]);
     assert!(some.results.iter().all(|result| result.error.as_ref() == Some(&error)));
     let none = rejection_response(1, vec![], &error);
     assert_eq!(none.results.len(), 1);
     let mut many = valid_request();
     many.partitions = vec![many.partitions[0].clone(); 2_000];
-    assert_eq!(partition_keys(&many).len(), 1_024);
+    assert_eq!(empty_results(&many).len(), 1_024);
 }

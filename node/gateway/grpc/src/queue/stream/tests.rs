@@ -8,8 +8,8 @@ use bytes::Bytes;
 use kontiki_broker::Code;
 use kontiki_broker::queues::{Departure, Receive, SettlementResult};
 use kontiki_gateway::consumer::{
-    CREDIT_MAX, DetachFuture, LOST_RECEIVES_MAX, NotifyFuture, RECEIVE_MESSAGES_MAX, ReceiveFuture,
-    SettleFuture,
+    CREDIT_MAX, DetachFuture, LOST_RECEIVES_MAX, LeaseCheckFuture, NotifyFuture,
+    RECEIVE_MESSAGES_MAX, ReceiveFuture, SettleFuture,
 };
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
@@ -27,6 +27,9 @@ struct FakeQueueState {
     /// For each settle call: the number of receipts and the last action.
     settled: Vec<(usize, Action)>,
     settle_error: Option<Error>,
+    /// The receipts of leases that have ended outside the stream.
+    ended: Vec<String>,
+    lease_checks: u32,
     heartbeats: Vec<Instant>,
     heartbeat_error: Option<Error>,
     detached: u32,
@@ -82,6 +85,17 @@ impl QueueOperations for FakeQueue {
         };
         let outcomes = vec![Ok(SettlementResult { lease_until_ms }); settlements.len()];
         Box::pin(future::ready(failure.map_or(Ok(outcomes), Err)))
+    }
+
+    fn ended_leases(&self, _: &str, mut receipts: Vec<String>) -> LeaseCheckFuture {
+        let this = self.clone();
+        Box::pin(async move {
+            this.with_state(|state| {
+                state.lease_checks += 1;
+                receipts.retain(|receipt| state.ended.contains(receipt));
+            });
+            Ok(receipts)
+        })
     }
 
     fn heartbeat(&self, _: &Arc<Attachment>) -> NotifyFuture {
@@ -339,8 +353,8 @@ async fn a_stream_without_credit_keeps_sending_heartbeats() {
     assert_eq!(status.expect("an error status").code(), tonic::Code::FailedPrecondition);
 }
 
-#[tokio::test(start_paused = true)]
-async fn expired_leases_free_capacity() {
+/// Returns a stream that holds as many leases as it may, and has no credit.
+async fn full_stream() -> Fixture {
     let mut fixture = fixture(CREDIT_MAX).await;
     let full = CREDIT_MAX as usize;
     let mut got = 0;
@@ -349,6 +363,27 @@ async fn expired_leases_free_capacity() {
         fixture.fake.push_result(Ok(messages(got..got + some)));
         got += fixture.next().await.messages.len();
     }
+    fixture
+}
+
+#[tokio::test(start_paused = true)]
+async fn leases_that_end_outside_the_stream_free_capacity() {
+    let fixture = full_stream().await;
+    fixture.wait_idle().await;
+    let (receives, checks) = fixture.fake.with_state(|it| (it.requested.len(), it.lease_checks));
+    assert_eq!(checks, 0, "the limit has not held back any credit");
+    fixture.send_request(v1::StreamingReceiveRequest { credit: 9, ..Default::default() }).await;
+    tokio::time::sleep(Duration::from_millis(2_500)).await;
+    let state = fixture.fake.with_state(|it| (it.requested.len(), it.lease_checks));
+    assert_eq!(state, (receives, 3), "the limit holds, and is checked once a second");
+    fixture.fake.with_state(|state| state.ended = (0..4).map(receipt).collect());
+    fixture.wait_idle().await;
+    assert_eq!(fixture.fake.with_state(|state| state.requested[receives..].to_vec()), [4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_leases_free_capacity() {
+    let mut fixture = full_stream().await;
     // Extend one lease.
     fixture.settle(5..6, ProtoAction::Extend(Extended { lease_ms: 100_000 })).await;
     fixture.next().await;
