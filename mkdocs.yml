@@ -158,6 +158,7 @@ nav:
           - reference/python.md
           - reference/rust.md
           - reference/grpc.md
+          - reference/grpc-channels.md
           - reference/kafka.md
           - reference/kafka-tools.md
           - reference/share-groups.md

@@ -65,7 +65,7 @@ def check_example(folder: Path) -> None:
 
 
 def lint_format(_: Path) -> None:
-    equal(run(tool("go") / "gofmt", "-l", TESTS, EXAMPLE), "")
+    equal(run(tool("go") / "gofmt", "-l", TESTS, EXAMPLE, ROOT / "docs/clients/go"), "")
 
 
 def lint_vet(_: Path) -> None:

@@ -79,6 +79,7 @@ def lint_format(_: Path) -> None:
     main = "com.google.googlejavaformat.java.Main"
     command = java(script("jars", FORMATTER), *exports, main)
     files = [EXAMPLE, *SOURCES.iterdir(), *ROOT.glob("tests/compare/*.java")]
+    files += ROOT.glob("docs/clients/java/src/*.java")
     run(*command, "--dry-run", "--set-exit-if-changed", *files)
 
 

@@ -1,80 +1,48 @@
-// Processes the messages of a queue sequentially.
+// Runs the jobs of a queue, however long they take. A job can run again after a crash.
 //
-// Usage: node build/worker.js 127.0.0.1:9640,127.0.0.1:9650 tasks
+// Usage: node build/worker.js ADDRESSES QUEUE
 
+import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import * as grpc from "@grpc/grpc-js";
-import { loadSync } from "@grpc/proto-loader";
-import type { IncomingMessage } from "./generated/kontiki/v1/IncomingMessage.js";
-import type { QueueClient } from "./generated/kontiki/v1/Queue.js";
-import type { StreamingReceiveResponse } from "./generated/kontiki/v1/StreamingReceiveResponse.js";
-import type { ProtoGrpcType } from "./generated/queue.js";
+import { channel, Queue, retry } from "./connect.js";
+import type { ReceiveResponse } from "./generated/kontiki/v1/ReceiveResponse.js";
 
-// 64-bit integers are strings, because JavaScript numbers cannot represent all of them.
-const options = { includeDirs: ["proto"], longs: String, enums: String, defaults: true };
-const proto = grpc.loadPackageDefinition(loadSync("kontiki/v1/queue.proto", options));
-const { Queue } = (proto as unknown as ProtoGrpcType).kontiki.v1;
+const LEASE_MS = 15_000;
+const RENEWAL_MS = 3_000;
 
-// Maximum number of unacknowledged messages. Their leases run concurrently, so all of them must be
-// processed within the queue's `lease_ms` (30 seconds by default).
-const CREDIT = 10;
-
-/** Processes a message. It may be redelivered, for example after a crash. */
-async function work(message: IncomingMessage): Promise<void> {
-  console.log(message.body.toString());
-}
-
-/** Acknowledges messages on any node, even if their leases have expired. */
-function acknowledge(node: QueueClient, queue: string, receipts: string[]): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const request = { queue, receipts, evenIfEnded: true };
-    node.acknowledge(request, { deadline: Date.now() + 10_000 }, (error) =>
-      error ? reject(error) : resolve(),
-    );
-  });
-}
-
-/** Runs until the stream fails. `done`: processed, possibly unacknowledged. */
-async function receive(node: QueueClient, queue: string, done: Set<string>): Promise<void> {
-  if (done.size > 0) {
-    await acknowledge(node, queue, [...done]);
-    done.clear();
-  }
-  const stream = node.streamingReceive();
-  stream.write({ queue, credit: CREDIT });
-  for await (const answer of stream as AsyncIterable<StreamingReceiveResponse>) {
-    const failed = answer.results.filter((result) => result.error).map((result) => result.receipt);
-    // For example, the queue briefly had no leader.
-    if (failed.length > 0) await acknowledge(node, queue, failed);
-    for (const result of answer.results) done.delete(result.receipt);
-    for (const message of answer.messages) {
-      await work(message);
-      done.add(message.receipt);
-      // Acknowledge this message and grant credit for the next.
-      stream.write({ credit: 1, settlements: [{ receipt: message.receipt, acknowledge: {} }] });
-    }
-  }
+/** Takes a second for each dot in the job, and prints it. */
+async function work(job: string): Promise<void> {
+  if (job === "fail") throw new Error("the job asked to fail");
+  await sleep(1_000 * (job.split(".").length - 1));
+  console.log(job);
 }
 
 const [addresses, queue] = process.argv.slice(2);
-const insecure = grpc.credentials.createInsecure();
-const channel = {
-  // Keepalive pings detect a node that fails without closing its connections.
-  "grpc.keepalive_time_ms": 10_000,
-  "grpc.keepalive_timeout_ms": 5_000,
-  // A single message may be larger than the 4 MiB that gRPC accepts by default.
-  "grpc.max_receive_message_length": -1,
-};
-const nodes = addresses.split(",").map((address) => new Queue(address, insecure, channel));
-const done = new Set<string>();
+const queues = new Queue(...channel(addresses));
+
 for (;;) {
-  try {
-    await receive(nodes[0], queue, done);
-  } catch (error) {
-    const { code, message } = error as grpc.ServiceError;
-    if (code === grpc.status.NOT_FOUND) throw error;
-    console.error(`trying the next node: ${message}`);
+  // A retry with the same attempt id returns the message of a lost response.
+  const request = { receive: { queue, leaseMs: LEASE_MS, waitMs: 5_000 }, attemptId: randomUUID() };
+  const received = await retry<ReceiveResponse>((...call) =>
+    queues.receiveAttempt(request, ...call),
+  );
+  for (const message of received.messages) {
+    const lease = { queue, receipts: [message.receipt] };
+    const renewal = setInterval(() => {
+      const options = { deadline: Date.now() + RENEWAL_MS };
+      queues.extend({ ...lease, leaseMs: LEASE_MS }, options, (error, response) => {
+        const failure = error ?? response?.results[0].error;
+        if (failure) console.error(`lease not extended: ${failure.message}`);
+      });
+    }, RENEWAL_MS);
+    const [outcome] = await Promise.allSettled([work(message.body.toString())]);
+    clearInterval(renewal);
+    // The results need no check: a message that is not settled is delivered again.
+    if (outcome.status === "fulfilled") {
+      await retry((...call) => queues.acknowledge({ ...lease, evenIfEnded: true }, ...call));
+    } else {
+      console.error(`job failed: ${outcome.reason}`);
+      await retry((...call) => queues.release({ ...lease, failed: true }, ...call));
+    }
   }
-  nodes.push(nodes.shift()!);
-  await sleep(200);
 }
