@@ -282,6 +282,37 @@ def check_poison(folder):
             link.await_problem("HTTP status 500", "errors")
 
 
+def check_crashes(folder):
+    """A message that crashes the endpoint fails the concurrent requests, but only once."""
+    crash, finished = threading.Condition(), set()
+
+    def respond(_path, _headers, body):
+        if body == b"quick":
+            return 204
+        with crash:
+            if crash.wait(0.2 if body == b"bad" else 0.5) or body == b"bad":
+                crash.notify_all()
+                return 502
+        finished.add(body)
+        return 204
+
+    with (
+        Cluster(folder / "cluster", 1) as cluster,
+        Endpoint(folder, respond) as endpoint,
+    ):
+        create_queue(cluster, "in", "attempts_max=1")
+        send(cluster, "in", ["a", "bad", "b"])
+
+        def dead_letters():
+            # A failure counts only while other messages succeed.
+            send(cluster, "in", ["quick"])
+            return count(cluster, "in.dead")
+
+        with Link(folder, endpoint.table("a", queue='"in"'), cluster).run():
+            until("the end", lambda: (dead := dead_letters()) and dead + len(finished) >= 3)
+        equal(finished, {b"a", b"b"})
+
+
 def check_refused_run(folder):
     """Hundreds of refused messages in a row do not block those behind them."""
 

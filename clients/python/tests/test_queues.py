@@ -112,6 +112,22 @@ def test_a_fifo_group_stays_in_order_after_a_failure(client, name):
     assert done == {"0": list(range(0, 12, 2)), "1": list(range(1, 12, 2))}
 
 
+def test_a_worker_holds_one_last_attempt_at_a_time(client, name):
+    """Otherwise, a handler that crashes the process would make dead letters of all of them."""
+    client.create_queue(name, settings={"attempts_max": 2})
+    client.send_batch(name, list("abcde"))
+    for message in client.receive(name, max_messages=5):
+        client.release(message, delay=0)
+    seen = []
+
+    def handle(message):
+        seen.append((message.body, message.deliveries, client.describe_queue(name).leased))
+
+    with client.worker(name, handle, concurrency=8):
+        wait_until(lambda: is_empty(client, name))
+    assert sorted(seen) == [(it.encode(), 2, 1) for it in "abcde"]
+
+
 def test_a_worker_stops_at_an_error_that_a_retry_cannot_fix(client, name):
     client.create_queue(name)
     with pytest.raises(kontiki.InvalidError, match="lease"):

@@ -12,6 +12,7 @@ mod settler;
 use std::any::Any;
 use std::future::{self, Future};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::str::FromStr;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -181,7 +182,9 @@ impl Client {
     /// disconnected) is not processed.
     ///
     /// Errors from receiving and settling are logged and retried. If the handler panics, its
-    /// message is redelivered with a [`Failure`] of the class `panic`.
+    /// message is redelivered with a [`Failure`] of the class `panic`. A worker holds one message
+    /// at a time that is on its last attempt, so that one that crashes the process does not make
+    /// dead letters of the others.
     ///
     /// # Errors
     /// Returns INVALID if an option is out of range, and NOT_FOUND if the queue does not exist or
@@ -204,8 +207,9 @@ impl Client {
         let settler = Settler::new(self.admin(), queue, leases.clone());
         let settler = tokio::spawn(settler.run(leased_rx, verdict_rx));
         let (tasks, scheduler) = (JoinSet::new(), Scheduler::default());
+        let (client, last) = (self, LastAttempts::default());
         let mut state =
-            Worker { client: self, queue, options, leases, leased, verdicts, tasks, scheduler };
+            Worker { client, queue, options, leases, leased, verdicts, tasks, scheduler, last };
         let mut receiving: Option<ReceiveFuture> = None;
         let mut not_before = Instant::now();
         let done = loop {
@@ -214,7 +218,7 @@ impl Client {
             if *stop.borrow() {
                 break Ok(());
             }
-            let capacity = state.scheduler.capacity(state.options.concurrency);
+            let capacity = state.capacity();
             let may_receive = Instant::now() >= not_before;
             if receiving.is_none() && capacity > 0 && may_receive {
                 receiving = Some(self.start_receive(queue, capacity, &state.options));
@@ -269,15 +273,15 @@ impl Client {
         Box::pin(async move { admin.receive(request).await })
     }
 
-    /// Returns whether the queue is FIFO, or `None` if the lookup fails.
-    async fn is_fifo(&self, queue: &str) -> Option<bool> {
+    /// Returns a setting of the queue, or `None` if the lookup fails.
+    async fn setting<T: FromStr + Default>(&self, queue: &str, name: &str) -> Option<T> {
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
         match self.admin().describe_queue(request).await {
-            Ok(description) => {
-                Some(description.settings.get("fifo").is_some_and(|fifo| fifo == "true"))
-            }
+            Ok(description) => Some(
+                description.settings.get(name).and_then(|it| it.parse().ok()).unwrap_or_default(),
+            ),
             Err(error) => {
-                tracing::debug!(%queue, %error, "failed to check whether the queue is FIFO");
+                tracing::debug!(%queue, %error, name, "failed to read a setting of the queue");
                 None
             }
         }
@@ -296,11 +300,30 @@ struct Worker<'a> {
     /// The running handlers. Each returns whether the next message of its group may start.
     tasks: JoinSet<bool>,
     scheduler: Scheduler,
+    last: LastAttempts,
+}
+
+/// Limits a worker to one message on its last attempt. A crash uses up the attempts of all leased
+/// messages, so they reach their last one together.
+#[derive(Default)]
+struct LastAttempts {
+    /// The queue's `attempts_max`, once a redelivery has needed it.
+    attempts_max: Option<u32>,
+    /// The receipt of the latest such message.
+    receipt: String,
+    /// Set if the last receive had a further one. Receives resume with fewer tasks than this.
+    paused_at: Option<usize>,
 }
 
 impl Worker<'_> {
     fn retry_delay(&self) -> Duration {
         Duration::from_millis(self.options.retry_ms)
+    }
+
+    /// Returns how many more messages to receive.
+    fn capacity(&self) -> usize {
+        let is_paused = self.last.paused_at.is_some_and(|tasks| self.tasks.len() >= tasks.max(1));
+        if is_paused { 0 } else { self.scheduler.capacity(self.options.concurrency) }
     }
 
     /// Starts the handler for every message that is ready.
@@ -338,16 +361,39 @@ impl Worker<'_> {
     }
 
     /// Tracks the leases of received messages and schedules the messages.
-    async fn accept(&mut self, messages: Vec<v1::IncomingMessage>) {
+    async fn accept(&mut self, mut messages: Vec<v1::IncomingMessage>) {
         self.leases.renew(messages.iter().map(|one| &one.receipt), Instant::now());
         for message in &messages {
             // The send cannot fail: the task that extends leases outlives the worker loop.
             let _ = self.leased.send(message.receipt.clone()).await;
         }
+        Box::pin(self.limit_last_attempts(&mut messages)).await;
         if messages.len() > 1 && !self.scheduler.knows_order() {
-            self.scheduler.set_ordered(self.client.is_fifo(self.queue).await);
+            self.scheduler.set_ordered(self.client.setting(self.queue, "fifo").await);
         }
         self.scheduler.enqueue(messages);
+    }
+
+    /// Releases the messages from a second last attempt on, before a handler can crash.
+    async fn limit_last_attempts(&mut self, messages: &mut Vec<v1::IncomingMessage>) {
+        if self.last.attempts_max.is_none() && messages.iter().any(|it| it.deliveries > 1) {
+            self.last.attempts_max = self.client.setting(self.queue, "attempts_max").await;
+        }
+        self.last.paused_at = None;
+        let Some(max) = self.last.attempts_max.filter(|max| *max > 1) else { return };
+        let mut is_held = self.leases.is_held(&self.last.receipt);
+        let surplus = messages.iter().position(|it| {
+            if it.deliveries >= max && !is_held {
+                self.last.receipt.clone_from(&it.receipt);
+            }
+            it.deliveries >= max && std::mem::replace(&mut is_held, true)
+        });
+        let Some(kept) = surplus else { return };
+        let receipts = messages.drain(kept..).map(|it| it.receipt).collect();
+        let request = settler::release(self.queue.to_owned(), receipts, None);
+        // After a failure, the messages return when their leases expire.
+        let _ = self.client.admin().release(request).await;
+        self.last.paused_at = Some(self.tasks.len() + kept.min(1));
     }
 }
 
@@ -423,13 +469,16 @@ async fn await_verdict<F: Future<Output = Verdict>>(
         Ok(handler) => AssertUnwindSafe(handler).catch_unwind().await,
         Err(panic) => Err(panic),
     };
-    result.unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<&str>().copied();
-        let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-        let text = text.unwrap_or("no panic message");
-        tracing::error!(panic = text, "worker handler panicked; message will be retried");
-        Verdict::RetryBecause(Failure::new("panic", text))
-    })
+    result.unwrap_or_else(|panic| Verdict::RetryBecause(panic_failure(&*panic)))
+}
+
+/// Logs the panic of a handler, and returns it as the failure of its message.
+pub(crate) fn panic_failure(panic: &(dyn Any + Send)) -> Failure {
+    let text = panic.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    let text = text.unwrap_or("no panic message");
+    tracing::error!(panic = text, "worker handler panicked; message will be retried");
+    Failure::new("panic", text)
 }
 
 /// Sends the reply to a request message. Returns how to settle that message, and whether the reply

@@ -162,7 +162,8 @@ macro_rules! not_scripted {
                 _: Request<v1::DescribeQueueRequest>,
             ) -> Result<Response<v1::DescribeQueueResponse>, Status> {
                 let fifo = self.state.lock().unwrap().fifo.to_string();
-                let settings = [("fifo".to_owned(), fifo)].into();
+                let attempts = ("attempts_max".to_owned(), "2".to_owned());
+                let settings = [("fifo".to_owned(), fifo), attempts].into();
                 Ok(Response::new(v1::DescribeQueueResponse { settings, ..Default::default() }))
             }
 
@@ -249,6 +250,7 @@ impl Node {
         }
         let message = |body: String| v1::IncomingMessage {
             receipt: body.clone(),
+            deliveries: if body.starts_with("again") { 2 } else { 1 },
             body: body.into_bytes().into(),
             ..Default::default()
         };
@@ -367,4 +369,18 @@ fn a_worker_can_be_spawned(client: Client, stop: watch::Receiver<bool>) {
     tokio::spawn(async move {
         client.work("q", WorkerOptions::default(), stop, |_| async { Verdict::Acknowledge }).await
     });
+}
+
+/// Otherwise, a handler that crashes the process would make dead letters of both.
+#[tokio::test]
+async fn a_second_last_attempt_is_released_before_the_first_starts() {
+    let server = FakeServer::start().await;
+    server.send(&["new", "again-1", "again-2"]);
+    let node = server.node.clone();
+    let work = |message: v1::IncomingMessage| {
+        assert!(node.has_event("release again-2") && text(message) != "again-2");
+        std::future::ready(Verdict::Acknowledge)
+    };
+    let summary = server.work(WorkerOptions::default(), "acknowledge again-1", work).await;
+    assert_eq!((summary.acknowledged, summary.retried), (2, 0));
 }

@@ -57,6 +57,8 @@ struct History {
     first: Instant,
     last: Instant,
     count: u32,
+    /// Whether any of its requests was [aborted](Failure::is_aborted).
+    was_aborted: bool,
 }
 
 #[derive(Debug)]
@@ -100,6 +102,11 @@ impl Breaker {
         self.failing.get(message_id).map(|it| it.last)
     }
 
+    /// Whether the message may have crashed the endpoint, or was posted with one that did.
+    pub(super) fn is_suspect(&self, message_id: &str) -> bool {
+        self.failing.get(message_id).is_some_and(|it| it.was_aborted)
+    }
+
     /// Records the start of a request, which is a probe while the breaker is open.
     pub(super) fn begin(&mut self) -> Attempt {
         if let Some(pause) = &mut self.pause {
@@ -123,6 +130,7 @@ impl Breaker {
     /// Records a failure, and returns the message's settlement.
     pub(super) fn fail(&mut self, message_id: &str, attempt: Attempt, failure: &Failure) -> Action {
         let (now, known) = (Instant::now(), self.failing.remove(message_id));
+        let was_aborted = failure.is_aborted || known.as_ref().is_some_and(|it| it.was_aborted);
         // Earlier failures are no evidence if they could not count, or for a first rejection.
         let known = known.filter(|it| match failure.kind {
             Kind::Invalid | Kind::Rejected => it.kind == Some(Kind::Rejected),
@@ -164,7 +172,8 @@ impl Breaker {
             let (_, median, _) = times.select_nth_unstable(FAILING_MAX / 2);
             self.failing.retain(|_, it| it.last > *median);
         }
-        let history = History { kind, first, last: now, count: count.saturating_add(1) };
+        let history =
+            History { kind, first, last: now, count: count.saturating_add(1), was_aborted };
         self.failing.insert(message_id.to_owned(), history);
         action
     }

@@ -68,6 +68,9 @@ struct Dispatcher<'a> {
     has_reported: bool,
     waiting: VecDeque<IncomingMessage>,
     requests: JoinSet<Posted>,
+    /// The receipt of the [suspect](Breaker::is_suspect) that is being posted. They take turns, so
+    /// that one that crashes the endpoint does not use up the attempts of the others.
+    suspect: Option<String>,
     /// The time from which the rate limit allows the next request.
     next_request: Instant,
     /// When the timers were last compared with the clock.
@@ -145,6 +148,7 @@ impl<'a> Dispatcher<'a> {
             has_reported: false,
             waiting: VecDeque::new(),
             requests: JoinSet::new(),
+            suspect: None,
             next_request: Instant::now(),
             checked: Instant::now(),
             finished: Vec::new(),
@@ -168,7 +172,7 @@ impl<'a> Dispatcher<'a> {
         while self.requests.len() < self.link.concurrency
             && self.next_request <= self.checked
             && self.output_bytes < HELD_BYTES_MAX
-            && let Some(message) = self.waiting.pop_front()
+            && let Some(message) = self.take_next()
         {
             if let Some(rate) = &self.link.rate {
                 self.next_request = rate.take(1);
@@ -183,6 +187,16 @@ impl<'a> Dispatcher<'a> {
                 self.return_waiting();
             }
         }
+    }
+
+    fn take_next(&mut self) -> Option<IncomingMessage> {
+        let is_suspect = |it: &IncomingMessage| self.breaker.is_suspect(&it.message_id);
+        let at = self.waiting.iter().position(|it| self.suspect.is_none() || !is_suspect(it))?;
+        let message = self.waiting.remove(at)?;
+        if is_suspect(&message) {
+            self.suspect = Some(message.receipt.clone());
+        }
+        Some(message)
     }
 
     fn return_waiting(&mut self) {
@@ -202,6 +216,7 @@ impl<'a> Dispatcher<'a> {
     }
 
     fn finish(&mut self, (message, attempt, result): Posted) {
+        self.suspect.take_if(|it| *it == message.receipt);
         if result.is_ok() {
             self.breaker.accepted();
         }

@@ -38,6 +38,8 @@ pub(super) struct Failure {
     pub reason: String,
     /// The delay that the endpoint has asked for, or zero.
     pub retry_after: Duration,
+    /// Whether the endpoint may have crashed, which also fails the concurrent requests.
+    pub is_aborted: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +58,7 @@ pub(super) enum Kind {
 
 impl Failure {
     pub(super) fn new(kind: Kind, reason: impl Into<String>) -> Self {
-        Self { kind, reason: reason.into(), retry_after: Duration::ZERO }
+        Self { kind, reason: reason.into(), retry_after: Duration::ZERO, is_aborted: false }
     }
 }
 
@@ -97,7 +99,10 @@ impl Endpoint {
                 Failure::new(Kind::Unavailable, format!("connection failed: {}", cause(error)))
             }
             _ if error.is_timeout() => Failure::new(Kind::Failed, "the request timed out"),
-            _ => Failure::new(Kind::Failed, format!("the request failed: {}", cause(error))),
+            _ => {
+                let reason = format!("the request failed: {}", cause(error));
+                Failure { is_aborted: true, ..Failure::new(Kind::Failed, reason) }
+            }
         })?;
         let Some(bytes_max) = self.output_bytes_max.filter(|_| response.status().is_success())
         else {
@@ -151,6 +156,7 @@ async fn classify(response: Response, is_grouped: bool) -> Result<(), Failure> {
         kind,
         reason: format!("HTTP status {status}"),
         retry_after: delay.unwrap_or_default(),
+        is_aborted: status == 502,
     })
 }
 

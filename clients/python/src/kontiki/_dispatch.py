@@ -75,6 +75,9 @@ class BaseWorker(ABC):
         self._replies = replies
         self._lease = to_ms(lease) / 1000
         self._is_fifo = False
+        self._attempts_max = 0
+        # Whether the last receive was cut short by `_limit_last_attempts`.
+        self._has_surplus = False
         self._changed = connection.runtime.condition()
         self._held: dict[str, Message] = {}
         # The receive whose messages, if any, are not yet in `_held`.
@@ -100,6 +103,7 @@ class BaseWorker(ABC):
         settings = (await AsyncAdminCalls(self._connection).describe_queue(self._queue)).settings
         self._lease = self._lease or int(settings["lease_ms"]) / 1000
         self._is_fifo = settings.get("fifo") == "true"
+        self._attempts_max = int(settings["attempts_max"])
 
     @contextlib.contextmanager
     def _extending_leases(
@@ -115,7 +119,20 @@ class BaseWorker(ABC):
             finished.set()
 
     def _free(self) -> int:
-        return self._concurrency - len(self._held)
+        is_paused = self._has_surplus and any(map(self._is_last, self._held.copy().values()))
+        return 0 if is_paused else self._concurrency - len(self._held)
+
+    def _is_last(self, message: Message) -> bool:
+        return 1 < self._attempts_max <= message.deliveries
+
+    async def _limit_last_attempts(self, received: list[Message]) -> list[Message]:
+        """Keeps one last attempt at most. A message that crashes the process uses up the attempts
+        of all that are leased with it, so they would become dead letters together."""
+        allowed = 0 if any(map(self._is_last, self._held.copy().values())) else 1
+        surplus = [at for at, it in enumerate(received) if self._is_last(it)][allowed:]
+        self._has_surplus, end = bool(surplus), min(surplus, default=len(received))
+        await self._release(received[end:])
+        return received[:end]
 
     async def _dispatch(self, start: Callable[[Work[None]], object]) -> None:
         while not self._stopped.is_set():
@@ -135,6 +152,7 @@ class BaseWorker(ABC):
                 logger.warning("failed to receive from queue %r: %s", self._queue, error)
                 await self._connection.runtime.sleep(_RECEIVE_SECONDS)
                 continue
+            received = await self._limit_last_attempts(received)
             sequences: dict[str, list[Message]] = {}
             with self._changed:
                 for message in received:

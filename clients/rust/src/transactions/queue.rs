@@ -2,9 +2,11 @@
 //! one of its deliveries can commit.
 
 use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use kontiki_proto::v1;
 use tokio::sync::watch;
@@ -13,7 +15,7 @@ use v1::settlement::{Acknowledged, Action};
 
 use super::Unit;
 use super::step::{self, Step, Summary};
-use crate::worker::{LAST_RECEIVE_TIMEOUT, stopped};
+use crate::worker::{LAST_RECEIVE_TIMEOUT, panic_failure, stopped};
 use crate::{Client, Error, Failure, WorkerOptions, codes};
 
 /// A lease is extended this often within its duration, so that it survives two failed extensions.
@@ -93,7 +95,8 @@ impl QueueProcessor {
     }
 
     /// Processes up to `concurrency` messages at a time, until `stop` becomes true or its sender is
-    /// dropped. Then finishes the running steps and returns. Node failures are retried.
+    /// dropped. Then finishes the running steps and returns. Node failures are retried. A handler's
+    /// panic fails only its message, with the class `panic`.
     ///
     /// # Errors
     /// Returns the errors of [`step`](Self::step) that are permanent, such as NOT_FOUND if the
@@ -132,7 +135,17 @@ impl QueueProcessor {
         let mut summary = Summary::default();
         while !*stop.borrow() && stop.has_changed().is_ok() && !has_failed.load(Ordering::Relaxed) {
             let step = match self.receive_until(&mut stop).await {
-                Ok(Some(message)) => self.process(message, handler).await,
+                Ok(Some(message)) => {
+                    let receipt = message.receipt.clone();
+                    match AssertUnwindSafe(self.process(message, handler)).catch_unwind().await {
+                        Ok(step) => step,
+                        Err(panic) => {
+                            let failure = panic_failure(&*panic);
+                            self.release(receipt, Release::Failed(failure.clone())).await;
+                            Ok(Step::Failed(failure))
+                        }
+                    }
+                }
                 Ok(None) => Ok(Step::Idle),
                 Err(error) => Err(error),
             };

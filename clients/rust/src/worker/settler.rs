@@ -225,7 +225,11 @@ impl Settler {
 }
 
 /// Builds a release request for failed messages, or for unprocessed ones if `failure` is `None`.
-fn release(queue: String, receipts: Vec<String>, failure: Option<Failure>) -> v1::ReleaseRequest {
+pub(super) fn release(
+    queue: String,
+    receipts: Vec<String>,
+    failure: Option<Failure>,
+) -> v1::ReleaseRequest {
     let failed = failure.is_some();
     let Failure { class: error_class, error } = failure.unwrap_or_default();
     let unattempted = !failed;

@@ -291,6 +291,22 @@ async fn a_full_output_queue_does_not_use_up_the_attempts_of_the_input() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_panic_in_a_running_queue_processor_fails_only_its_message() {
+    let cluster = Cluster::launch("queue-panic", 1, LaunchConfig::default()).await;
+    let client = create_resources(&cluster).await;
+    client.unit().send("jobs", message("0")).commit().await.unwrap();
+    let processor = client.queue_processor("jobs", WorkerOptions::default()).unwrap();
+    let (stop, stopped) = watch::channel(false);
+    let handler = |job: v1::IncomingMessage, unit| {
+        assert!(job.failures > 0, "the first attempt panics");
+        stop.send_replace(true);
+        copy_message(job, unit)
+    };
+    let summary = Box::pin(processor.run(stopped, handler)).await.unwrap();
+    assert_eq!((summary.failed, summary.committed), (1, 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_step_that_releases_or_rejects_its_input_leaves_the_key_free() {
     let cluster = Cluster::launch("released-key", 1, LaunchConfig::default()).await;
     let client = create_resources(&cluster).await;
