@@ -35,6 +35,8 @@ CONFIGS = {
     "share.isolation.level": "read_committed",
     # A client abandons its records when their leader changes. They must return within the patience.
     "share.record.lock.duration.ms": "10000",
+    # The same for the partitions of a member whose departure was lost.
+    "share.session.timeout.ms": "10000",
 }
 OUTCOMES = ("accept", "accept", "release", "release", "reject")
 

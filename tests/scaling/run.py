@@ -11,6 +11,7 @@ from pathlib import Path
 
 import client_checks
 import measurements
+import share_upgrade
 import upgrade
 from harness import log_tails
 from network import Skipped
@@ -21,6 +22,7 @@ CHECKS = {
     "clients-kills": client_checks.check_kills,
     "clients-loss": client_checks.check_loss,
     "upgrade": upgrade.check_upgrade,
+    "upgrade-shares": share_upgrade.check_upgrade,
     "architectures": upgrade.check_architectures,
     "pause": measurements.check_pause,
     "balance": measurements.check_balance,

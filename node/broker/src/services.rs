@@ -14,7 +14,7 @@ use kontiki_schemas::Schemas;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Request, Response};
 use kontiki_shards::{Error, Node, ReadHandler};
-use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::id::{Offset, PartitionId, SubscriptionId};
 use kontiki_topics::Topics;
 use kontiki_tracking::Tracking;
 use kontiki_transactions::Transactions;
@@ -73,6 +73,10 @@ impl ReadHandler for Services {
                 }
                 Request::FeedPauses(query) => {
                     return self.feeds.serve_pauses(&reading, &query).await;
+                }
+                Request::FeedDemand(feed) => {
+                    self.feeds.serve_demand(SubscriptionId(feed));
+                    return Ok(Response::Recorded.into());
                 }
                 Request::Group { request: query, .. } => {
                     return self.groups.serve(&reading, &query).await;

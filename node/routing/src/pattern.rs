@@ -82,6 +82,23 @@ impl Pattern {
         Ok(Self { tokens: tokens.into() })
     }
 
+    /// Returns the pattern that matches only `key`, which may contain wildcards as text.
+    #[must_use]
+    pub fn literal(key: &str) -> Self {
+        Self { tokens: words(key).map(|word| Token::Word(word.into())).collect() }
+    }
+
+    /// Returns the text with which all matching keys start, and whether only that text matches.
+    #[must_use]
+    pub fn prefix(&self) -> (String, bool) {
+        let words = self.tokens.iter().map_while(|token| match token {
+            Token::Word(word) => Some(&**word),
+            Token::One | Token::Any => None,
+        });
+        let words: Vec<&str> = words.collect();
+        (words.join("."), words.len() == self.tokens.len())
+    }
+
     /// Returns whether the routing key matches. Takes O(key words × pattern words) time for any
     /// pattern, does not allocate, and accepts keys of any length.
     #[must_use]

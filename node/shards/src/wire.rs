@@ -137,6 +137,9 @@ pub enum Request {
     /// Get the reasons why a feed is paused in these partitions. Earlier releases reject it.
     #[n(17)]
     FeedPauses(#[n(0)] Positions),
+    /// A share consumer waits for the records of this feed. Requires the level `SHARE_DEMAND`.
+    #[n(52)]
+    FeedDemand(#[n(0)] u64),
     /// A search for messages, in the encoding of the tracking service. Earlier releases reject it.
     #[n(18)]
     Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),

@@ -240,6 +240,8 @@ impl FeatureLevel {
     pub const STANDING_CREDIT: Self = Self(11);
     /// The feature level from which a consumer's node can ask which of its leases have ended.
     pub const LEASE_CHECKS: Self = Self(11);
+    /// The feature level from which share consumers signal their demand to other nodes.
+    pub const SHARE_DEMAND: Self = Self(11);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(11);
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_state::catalog::SharePartition;
 use tokio::time::Instant;
 
-use super::progress::{Delay, Observation, Unread};
+use super::progress::{Observation, Unread};
 use super::{Activity, Throughput, TopicLag, groups};
 use crate::services::Services;
 
@@ -17,6 +17,8 @@ struct Backlog {
     lag: Option<u64>,
     /// The longest time without an acknowledgement in a partition with records, and its number.
     stalled: (Duration, u32),
+    /// The same for the partitions whose records are all uncopied, because no member fetches.
+    unfetched: (Duration, u32),
 }
 
 /// Adds the topics of share groups to `activity`, which must be complete otherwise.
@@ -35,18 +37,21 @@ pub(super) fn add_lag(
         let (Some(SharePartition { group, at, .. }), Ok(queue)) = (share, queue) else { continue };
         let queue = &activity.queues[queue];
         let length = queue.stats.map(|it| it.available + it.leased + it.scheduled);
-        let new = Backlog { lag: Some(0), stalled: (Duration::ZERO, at.partition) };
+        let none = (Duration::ZERO, at.partition);
+        let new = Backlog { lag: Some(0), stalled: none, unfetched: none };
         let backlog = backlogs.entry((group, feed.pattern.clone(), at.topic.0)).or_insert(new);
         backlog.lag = [backlog.lag, length, feed.lag.map(|(lag, _)| lag)].into_iter().sum();
+        // The feed waits for the members, so the finding is the group's.
+        let feed_delay = std::mem::take(&mut feed.delay);
         if length > Some(0) {
             let stalled = Duration::from_millis(queue.outcomes.stalled_ms);
             backlog.stalled = backlog.stalled.max((stalled, at.partition));
-            // The feed waits for the members, so the finding is the group's.
-            feed.delay = Delay::default();
+        } else if let Some((time, _)) = feed_delay.stalled {
+            backlog.unfetched = backlog.unfetched.max((time, at.partition));
         }
     }
     let mut progress = services.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
-    for ((name, topic, id), Backlog { lag, stalled }) in backlogs {
+    for ((name, topic, id), Backlog { lag, stalled, unfetched }) in backlogs {
         let Ok(group) = activity.groups.binary_search_by(|it| it.group.cmp(&name)) else {
             continue;
         };
@@ -57,6 +62,9 @@ pub(super) fn add_lag(
             let unread = Vec::from_iter((lag > 0).then_some(unread));
             let seen = Observation { has_members: group.members > 0, lag, records_in, unread };
             let mut delay = progress.observe((name, Some(id)), at, seen);
+            // The time before the members joined does not count.
+            let attended = delay.stalled.map_or(Duration::ZERO, |(time, _)| time);
+            let stalled = stalled.max((unfetched.0.min(attended), unfetched.1));
             // The queue's leader knows better, because records are acknowledged in any order.
             let stalled = if group.members > 0 { stalled } else { (delay.absent, stalled.1) };
             (delay.stalled, delay.may_be_longer) = (delay.stalled.and(Some(stalled)), false);

@@ -223,6 +223,34 @@ async fn a_share_group_has_one_finding_only_while_it_acknowledges_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_share_group_whose_records_are_all_uncopied_has_its_finding() {
+    let node = node().await;
+    let member = super::shares::prepare(&node, 1).await;
+    member.fetch(1).await.unwrap();
+    member.settle(0, Outcome::Accept).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    node.produce("orders", 0, vec![record(b"x"); 7]).await.unwrap();
+    let subscription = Some(Subscription { topics: vec!["orders".to_owned()], pattern: None });
+    let join =
+        Heartbeat { member: "m".to_owned(), subscription, is_share: true, ..Heartbeat::default() };
+    for (is_member, expected) in [(true, "group_stalled 7"), (false, "group_stopped 7")] {
+        let mut found = Vec::new();
+        for _ in 0..18 {
+            if is_member {
+                let join = CoordinatorRequest::Heartbeat(join.clone());
+                node.session.group_request("workers", join, Routing::Forward).await.unwrap();
+            }
+            sleep(Duration::from_secs(10)).await;
+            found = node.session.diagnose(&Query::default()).await.unwrap().findings;
+        }
+        let found =
+            found.iter().map(|it| format!("{} {}", it.symptom.kind.name(), it.symptom.count));
+        assert_eq!(found.collect::<String>(), expected);
+    }
+    assert_eq!(node.metric("broker_feed_copied_total"), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn growing_lag_and_unread_subscriptions_have_findings() {
     let node = node().await;
     for topic in ["orders", "empty"] {

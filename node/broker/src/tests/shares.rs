@@ -1,5 +1,8 @@
 //! Share groups with retention, resets, rights, backups and findings.
 
+mod copying;
+mod redelivery;
+
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -57,10 +60,14 @@ impl Member {
 pub(super) async fn prepare(node: &TestNode, count: usize) -> Member {
     node.create("orders", 1, Overrides::default()).await;
     node.produce("orders", 0, vec![record(b"x"); count]).await.unwrap();
-    let changes = [(configs::OFFSET_RESET, "earliest"), (configs::DELIVERY_LIMIT, "2")];
-    let changes = changes.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
-    node.session.alter_kafka_configs(ConfigResource::Group, GROUP, changes, false).await.unwrap();
+    configure(node, configs::OFFSET_RESET, "earliest").await;
+    configure(node, configs::DELIVERY_LIMIT, "2").await;
     Member::new(node, &node.session)
+}
+
+async fn configure(node: &TestNode, name: &str, value: &str) {
+    let changes = [(name.to_owned(), Some(value.to_owned()))].into();
+    node.session.alter_kafka_configs(ConfigResource::Group, GROUP, changes, false).await.unwrap();
 }
 
 fn queues(node: &TestNode) -> QueueNames {
@@ -224,6 +231,12 @@ async fn a_slow_member_gets_records_of_all_its_partitions() {
         sleep(Duration::from_secs(1)).await;
     }
     assert_eq!(served, [true; 4]);
+    let before = node.metric("broker_queue_delivered_total");
+    for _ in 0..8 {
+        assert_eq!(counts(&member, &fetch).await.len(), 1);
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(node.metric("broker_queue_delivered_total") - before, 8, "none is returned");
 }
 
 #[tokio::test(start_paused = true)]
@@ -253,7 +266,9 @@ async fn a_restore_keeps_acknowledgements_and_the_type_of_the_group() {
     member.consumer.close().await;
     back_up(&old.session).await.restore(&new.session).await;
     eventually("the queue is served", async || progress(&new).await == [(0, 2)]).await;
-    assert_eq!(Member::new(&new, &new.session).fetch(9).await.unwrap(), [(0, 2), (2, 1)]);
+    let member = Member::new(&new, &new.session);
+    assert_eq!(member.fetch(9).await.unwrap(), [(0, 2)]);
+    assert_eq!(member.fetch(9).await.unwrap(), [(2, 1)]);
     let described = new.session.describe_group(GROUP, Routing::Forward).await.unwrap();
     crate::require_share(GROUP, described.kind).unwrap();
 }

@@ -33,10 +33,12 @@ mod stream;
 
 use std::sync::Arc;
 
-use kontiki_routing::Pattern;
-use kontiki_shards::{Code, Error, Kind, NameFilter};
+pub use kontiki_routing::Pattern;
+use kontiki_shards::{Code, Error, Kind};
 pub use kontiki_state::catalog::Start;
+use kontiki_state::catalog::{Catalog, Subscription, Topic};
 pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
+use kontiki_storage::id::TopicId;
 
 pub use self::admin::{Lag, NewSubscription, SubscriptionDescription, SubscriptionPage};
 pub(crate) use self::attach::Attachments;
@@ -105,7 +107,7 @@ pub enum SubscriptionOutput {
 ///
 /// # Errors
 /// The pattern is empty or invalid.
-pub(crate) fn compile_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Error> {
+pub fn compile_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Error> {
     if text.is_empty() {
         let expected = "a topic pattern, such as orders.*";
         return Err(Error::invalid("pattern", "empty", expected));
@@ -116,13 +118,46 @@ pub(crate) fn compile_pattern(text: &str, syntax: PatternSyntax) -> Result<Patte
     Pattern::compile(text, syntax).map_err(to_error)
 }
 
-/// Returns a filter for the topic names that match a pattern.
+/// Compiles the topic pattern of a durable subscription.
 ///
 /// # Errors
-/// The pattern is empty or invalid.
-pub fn topic_filter(text: &str, syntax: PatternSyntax) -> Result<NameFilter, Error> {
-    let pattern = compile_pattern(text, syntax)?;
-    Ok(NameFilter::matching(move |name| pattern.matches(name)))
+/// The pattern is invalid, although it was validated when the subscription was created.
+pub fn pattern_of(row: &Subscription) -> Result<Pattern, Error> {
+    match row.feed.as_ref().is_some_and(|feed| feed.is_exact) {
+        true => Ok(Pattern::literal(&row.pattern)),
+        false => compile_pattern(&row.pattern, row.syntax),
+    }
+}
+
+/// Returns the topics to compare with a pattern. The words before its first wildcard are looked up,
+/// so that many subscriptions do not each examine all topics.
+pub fn candidate_topics<'a>(
+    catalog: &'a Catalog,
+    pattern: &Pattern,
+    first: TopicId,
+) -> Vec<&'a Topic> {
+    let (prefix, is_literal) = pattern.prefix();
+    let mut found = Vec::from_iter(catalog.topic_named(&prefix));
+    if !is_literal && first == TopicId(0) {
+        found.extend(
+            catalog.active_topics_after(&prefix).take_while(|it| it.name.starts_with(&prefix)),
+        );
+    } else if !is_literal {
+        found = catalog.topics_from(first).collect();
+    }
+    found
+}
+
+/// Returns the active topics that match a pattern, without queues. Those with an id below `first`
+/// may be omitted.
+pub fn matching_topics<'a>(
+    catalog: &'a Catalog,
+    pattern: &Pattern,
+    first: TopicId,
+) -> Vec<&'a Topic> {
+    let mut found = candidate_topics(catalog, pattern, first);
+    found.retain(|it| it.is_active() && it.queue.is_none() && pattern.matches(&it.name));
+    found
 }
 
 /// Validates the pattern and filter of a subscription, without creating it.

@@ -63,6 +63,7 @@ pub struct Feeds {
     active: Semaphore,
     /// Limits the partitions of share groups that are created at the same time.
     creating: Semaphore,
+    demands: share::Demands,
     statuses: Statuses,
     copied: Counter,
     loops: Counter,
@@ -84,6 +85,7 @@ impl Feeds {
             transactions: Arc::clone(transactions),
             active: Semaphore::new(ACTIVE_MAX),
             creating: Semaphore::new(share::CREATING_MAX),
+            demands: share::Demands::default(),
             statuses: Statuses::default(),
             copied: Counter::default(),
             loops: Counter::default(),
@@ -95,6 +97,7 @@ impl Feeds {
         tasks.spawn_with("feeds", self, |it| Box::pin(scheduler::run(it)));
         tasks.spawn_with("feed sweep", self, |it| Box::pin(sweep::run(it)));
         tasks.spawn_with("share group cleanup", self, |it| Box::pin(share::clean_up(it)));
+        tasks.spawn_with("share group backlogs", self, |it| Box::pin(share::count_backlogs(it)));
     }
 
     /// Registers the feed metrics.

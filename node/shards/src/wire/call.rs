@@ -78,6 +78,7 @@ peer_requests! {
     pub FeedPauses(query: super::Positions) -> (Vec<String>, Vec<u64>) =
         Request::FeedPauses(query),
         Response::FeedPauses(reasons, missed) => (reasons, missed.unwrap_or_default());
+    pub FeedDemand(feed: u64) -> () = Request::FeedDemand(feed), Response::Recorded => ();
     pub Receive(receive: super::Receive) -> Vec<DeliveredMessage> =
         Request::Receive(receive), Response::Received(messages) => messages;
     pub Peek(peek: super::Peek) -> (Vec<DeliveredMessage>, Option<u64>) =

@@ -241,6 +241,7 @@ fn waits_for_replicas_and_deliveries_are_frozen() {
     let requests = [
         (Request::Replicated { replicas: 3, wait_ms: 4 }, "01821828820304"),
         (Request::AwaitDeliveries { queue: 7, messages: 8, wait_ms: 9 }, "0182182983070809"),
+        (Request::FeedDemand(7), "018218348107"),
     ];
     for (request, frozen) in requests {
         assert_eq!(hex(&request.encode()), frozen);

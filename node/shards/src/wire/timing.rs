@@ -24,6 +24,7 @@ impl Request {
             | Self::Positions(_)
             | Self::Attach(_)
             | Self::FeedPauses(_)
+            | Self::FeedDemand(_)
             | Self::Redrives(_)
             | Self::CheckLeases(..)
             | Self::PurgeRefused { .. }
@@ -61,6 +62,7 @@ impl Request {
             | Self::Positions(_)
             | Self::Attach(_)
             | Self::FeedPauses(_)
+            | Self::FeedDemand(_)
             | Self::Redrives(_)
             | Self::CheckLeases(..)
             | Self::PurgeRefused { .. }

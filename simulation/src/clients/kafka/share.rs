@@ -26,8 +26,9 @@ use crate::clients::kafka::client::{Client, Target, first_error, text};
 use crate::clients::kafka::consumer::drop_aborted;
 
 const GROUP: &str = "kafka-share";
-/// No record fails, so every one must be accepted.
-const CONFIGS: [(&str, &str); 4] = [
+/// No record fails, so every one must be accepted. Few locks make the copiers wait for demand.
+const CONFIGS: [(&str, &str); 5] = [
+    ("share.partition.max.record.locks", "100"),
     ("share.auto.offset.reset", "earliest"),
     ("share.isolation.level", "read_committed"),
     ("share.record.lock.duration.ms", "3000"),

@@ -5,12 +5,12 @@ use kontiki_state::catalog::FeatureRange;
 use kontiki_state::filter::{FilterText, Language};
 use kontiki_state::partition::PositionKey;
 use kontiki_state::partition::transaction::AdvancePosition;
-use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
+use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId, TopicId};
 use kontiki_storage::memory::Disk;
 
 use super::*;
 use crate::feeds::{FeedFilter, TextMatch};
-use crate::subscriptions::SubscribeParams;
+use crate::subscriptions::{SubscribeParams, candidate_topics, compile_pattern, matching_topics};
 use crate::tests::node::node_of_release;
 use crate::tests::routes::{ann, rule};
 use crate::transactions::unit::{Unit, UnitWrite};
@@ -176,4 +176,29 @@ async fn a_client_cannot_see_other_feeds_or_advance_a_position() {
     let writes = vec![UnitWrite::Position { shard: ShardId(1), advance }];
     let error = node.session.commit_unit(Unit { writes, ..Unit::default() }).await.unwrap_err();
     assert_eq!(error.kind, Kind::Denied);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_examines_the_same_topics_among_ten_times_as_many() {
+    let (node, mut created) = (node().await, 0);
+    for name in ["shop", "shop.eu", "shop.eu.paid"] {
+        node.create(name, 1, Overrides::default()).await;
+    }
+    for others in [3, 30] {
+        while created < others {
+            node.create(&format!("team{created}.orders"), 1, Overrides::default()).await;
+            created += 1;
+        }
+        for (text, expected) in [("shop.eu", (1, 1)), ("shop.*", (3, 1)), ("shop.#", (3, 3))] {
+            let pattern = compile_pattern(text, PatternSyntax::Amqp).unwrap();
+            let counts = node.broker.node().catalog.read(|catalog| {
+                let examined = candidate_topics(catalog, &pattern, TopicId(0));
+                (examined.len(), matching_topics(catalog, &pattern, TopicId(0)).len())
+            });
+            assert_eq!(counts, expected, "{text} with {others} other topics");
+        }
+    }
+    let pattern = compile_pattern("*.orders", PatternSyntax::Amqp).unwrap();
+    let catalog = &node.broker.node().catalog;
+    assert_eq!(catalog.read(|it| matching_topics(it, &pattern, TopicId(0)).len()), 30);
 }

@@ -1,8 +1,11 @@
 //! Durable subscriptions and feeds, including KurrentDB's persistent subscriptions.
 
 use kontiki_broker::feeds::{CreateFeed, EventFilter, FeedFilter, NewFeed};
-use kontiki_broker::subscriptions::{NewSubscription, PatternSyntax, Start, topic_filter};
+use kontiki_broker::subscriptions::{
+    NewSubscription, PatternSyntax, Start, compile_pattern, matching_topics,
+};
 use kontiki_state::catalog::{self, Catalog, Command, CreateSubscription, Feed, FeedOwner};
+use kontiki_storage::id::TopicId;
 use serde::{Deserialize, Serialize};
 
 use super::filter::{self, FilterLanguage, Names, Syntax};
@@ -202,8 +205,8 @@ fn create(edit: &mut Edit, create: CreateSubscription, no_owner: bool) {
 fn missing_source(create: &CreateSubscription, catalog: &Catalog) -> Option<String> {
     let pattern = &create.pattern;
     let is_found = if has_wildcards(pattern) {
-        let filter = topic_filter(pattern, create.syntax).ok()?;
-        catalog.active_topics().any(|row| row.queue.is_none() && filter.allows(&row.name))
+        let compiled = compile_pattern(pattern, create.syntax).ok()?;
+        !matching_topics(catalog, &compiled, TopicId(0)).is_empty()
     } else {
         catalog.topic_named(pattern).is_some()
     };

@@ -58,7 +58,7 @@ impl Service {
         }
     }
 
-    fn lag_to_wire(&self, Lag { topic, partition, outcome, records: lag }: Lag) -> wire::Lag {
+    fn lag_to_wire(&self, Lag { topic, partition, outcome, records: lag, .. }: Lag) -> wire::Lag {
         let topic = topic.to_string();
         match outcome {
             Ok((position, high_watermark)) => {

@@ -77,6 +77,8 @@ pub struct Lag {
     pub outcome: Result<(u64, u64), Error>,
     /// The number of records between these offsets; 0 after an error.
     pub records: u64,
+    /// The append time of the first of them, in milliseconds since the Unix epoch.
+    pub oldest_ms: Option<i64>,
 }
 
 /// One page of a list of subscriptions.
@@ -346,7 +348,8 @@ impl Log {
                 }
             };
             let records = outcome.as_ref().map_or(0, |(position, end)| end - position);
-            Lag { topic: Arc::clone(&part.topic), partition: part.number, outcome, records }
+            let topic = Arc::clone(&part.topic);
+            Lag { topic, partition: part.number, outcome, records, oldest_ms: None }
         };
         let mut lag: Vec<Lag> = parts.all.iter().map(one).collect();
         lag.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
@@ -367,7 +370,9 @@ impl Log {
         let ranges: Vec<Unread> = lags.iter().map(unread).collect();
         let backlogs = self.backlogs(ranges, deadline).await;
         for (lag, backlog) in lags.iter_mut().zip(backlogs) {
-            lag.records = backlog.map_or(lag.records, |backlog| backlog.records);
+            if let Ok(backlog) = backlog {
+                (lag.records, lag.oldest_ms) = (backlog.records, backlog.oldest_ms);
+            }
         }
     }
 

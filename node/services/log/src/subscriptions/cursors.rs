@@ -13,7 +13,7 @@ use kontiki_state::partition::ExpiredRange;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 
 use super::commit::{ByShard, Progress};
-use super::{PartitionPosition, PatternSyntax, compile_pattern};
+use super::{PartitionPosition, matching_topics, pattern_of};
 
 /// A subscription's offsets in one partition.
 #[derive(Debug, Clone)]
@@ -116,13 +116,8 @@ impl Cursors {
 
     /// Returns cursors for all topics of a durable subscription.
     pub(super) fn of(row: &Subscription) -> Result<Self, Error> {
-        if !row.feed.as_ref().is_some_and(|feed| feed.is_exact) {
-            return Ok(Self::new(compile_pattern(&row.pattern, row.syntax)?, NameFilter::all()));
-        }
-        let topic = row.pattern.clone();
-        let named = NameFilter::matching(move |name| name == topic);
         let only = row.share().map(|share| share.at);
-        Ok(Self { only, ..Self::new(compile_pattern("#", PatternSyntax::Amqp)?, named) })
+        Ok(Self { only, ..Self::new(pattern_of(row)?, NameFilter::all()) })
     }
 
     /// Whether `catalog` is older than one that this subscription has already seen, for example
@@ -157,10 +152,8 @@ impl Cursors {
         }
         let known: Vec<TopicId> = self.topics.keys().copied().collect();
         let known = known.into_iter().filter_map(|id| catalog.topic(id));
-        let fresh = catalog.topics_from(self.next_topic).filter(|topic| {
-            let is_topic = topic.is_active() && topic.queue.is_none();
-            is_topic && self.pattern.matches(&topic.name) && self.readable.allows(&topic.name)
-        });
+        let fresh = matching_topics(catalog, &self.pattern, self.next_topic).into_iter();
+        let fresh = fresh.filter(|topic| self.readable.allows(&topic.name));
         let matching: Vec<&Topic> = known.chain(fresh).collect();
         for topic in matching {
             let before = self.topics.insert(topic.topic, topic.partitions.len()).unwrap_or(0);

@@ -126,7 +126,10 @@ pub(super) async fn commit_in_new_partitions(
     let (rows, topics, mut next) = log.node.catalog.read(read);
     for (subscription, pattern, syntax, oldest) in rows.into_iter().filter(|_| !topics.is_empty()) {
         let Ok(pattern) = compile_pattern(&pattern, syntax) else { continue };
-        let matching = topics.iter().filter(|(name, _)| pattern.matches(name));
+        let (prefix, _) = pattern.prefix();
+        let sorted = topics[topics.partition_point(|(name, _)| *name < prefix)..].iter();
+        let candidates = sorted.take_while(|(name, _)| name.starts_with(&prefix));
+        let matching = candidates.filter(|(name, _)| pattern.matches(name));
         let mut partitions = ByShard::new();
         for (shard, id) in matching.flat_map(|(_, new)| new).filter(|(_, id)| *id >= oldest) {
             partitions.entry(*shard).or_default().push((*id, ()));

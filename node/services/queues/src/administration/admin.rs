@@ -410,7 +410,10 @@ impl Queues {
     }
 
     /// Reads a queue's counts from its current shard, and waits for the end of a move's pause.
-    pub(crate) async fn follow_counts(
+    ///
+    /// # Errors
+    /// Unknown queue, or no leader in time.
+    pub async fn follow_counts(
         &self,
         queue: PartitionId,
         shard: ShardId,

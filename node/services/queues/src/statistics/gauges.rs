@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use kontiki_raft::Shard;
 use kontiki_state::catalog::Catalog;
@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use crate::consumers::leader;
 use crate::state::Queues;
+use crate::statistics::metrics::Uncopied;
 
 /// Maximum number of queues that one scrape scans.
 const SCANNED_MAX: usize = 20_000;
@@ -135,6 +136,13 @@ impl fmt::Debug for Gauges {
     }
 }
 
+impl Queues {
+    /// Returns the records that the gauges of a queue's length and age add to its messages.
+    pub fn uncopied(&self) -> MutexGuard<'_, Uncopied> {
+        self.metrics.uncopied.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 impl Gauges {
     pub(crate) fn new(queues: &Arc<Queues>) -> Self {
         Self { queues: Arc::downgrade(queues), scan: Mutex::default() }
@@ -170,7 +178,8 @@ impl Gauges {
             queues.consumers.tracker(queue).is_some_and(|known| known.lock().has_consumer())
                 || shards.keys().any(is_stored)
         };
-        scan.advance(&shards, limit, has_consumer);
+        let uncopied = queues.uncopied().clone();
+        scan.advance(&shards, limit, has_consumer, &uncopied);
         let samples = scan.top.iter().filter_map(|(queue, (shard, _))| {
             let shard = shards.get(shard)?;
             let name = queues.node.catalog.read(|catalog| name_of(catalog, *queue))?;
@@ -183,13 +192,14 @@ impl Gauges {
                 .filter(|_| !partition.is_moving())?;
             let first = state.live_from(&partition);
             let oldest = rows::batches(view.as_ref(), space, *queue, first, 1).ok()?;
-            let oldest_ms =
-                oldest.first().map_or(0, |batch| shard.time_ms() - batch.row.append_time);
+            let (waiting, since_ms) = uncopied.get(queue).copied().unwrap_or_default();
+            let since_ms = oldest.iter().map(|batch| batch.row.append_time).chain(since_ms).min();
+            let oldest_ms = since_ms.map_or(0, |since_ms| shard.time_ms() - since_ms);
             let known = leader::stats(queues, shard, *queue);
             let counts = state.counts();
             Some(QueueSample {
                 queue: name,
-                available: counts.available,
+                available: counts.available + waiting,
                 leased: counts.leased,
                 scheduled: counts.scheduled,
                 moving: counts.moving,
@@ -223,13 +233,15 @@ impl GaugeScan {
         shards: &BTreeMap<ShardId, Shard>,
         limit: usize,
         has_consumer: impl Fn(PartitionId) -> bool,
+        uncopied: &Uncopied,
     ) {
         let (now, consumed_at) = (Instant::now(), &mut self.consumed_at);
         let mut rank = |queue: PartitionId, state: &QueueState| -> Rank {
             if state.leased > 0 || has_consumer(queue) {
                 consumed_at.insert(queue, now);
             }
-            let length = state.unsettled + state.grace.held;
+            let waiting = uncopied.get(&queue).map_or(0, |(records, _)| *records);
+            let length = state.unsettled + state.grace.held + waiting;
             (length > 0, consumed_at.get(&queue).copied(), length)
         };
         let mut lengths: HashMap<PartitionId, (ShardId, Rank)> = HashMap::new();

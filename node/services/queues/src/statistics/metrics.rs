@@ -23,7 +23,12 @@ pub(crate) struct Metrics {
     pub(crate) queue: QueueMetrics,
     pub(crate) queues_gone: Counter,
     pub(crate) consumers_lost: Counter,
+    pub(crate) uncopied: Arc<Mutex<Uncopied>>,
 }
+
+/// For each queue of a share group, the number of records that still wait in their topic, and the
+/// append time of the first in milliseconds since 1970.
+pub type Uncopied = BTreeMap<PartitionId, (u64, Option<i64>)>;
 
 /// Message counters, summed over all queues. A message is counted on the node that handled the
 /// request or, for background work, on the leader. Per-queue values are in `gauges` and

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use kontiki_events::filter::CompiledFilter;
 use kontiki_log::subscriptions::{
-    Lag, NewSubscription, PatternSyntax, Start, check_filter, topic_filter,
+    Lag, NewSubscription, PatternSyntax, Start, check_filter, compile_pattern, matching_topics,
 };
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::options::bounds;
@@ -15,7 +15,7 @@ use kontiki_shards::{Code, Error, Kind, NameFilter, RetryPolicy, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{Command, FeatureLevel, Feed, FeedFilter, FeedOwner};
 use kontiki_state::partition::{PositionKey, read};
-use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
+use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId, TopicId};
 use tokio::time::Instant;
 
 use crate::feeds::Feeds;
@@ -76,10 +76,10 @@ impl Feeds {
     /// # Errors
     /// The pattern is invalid.
     pub fn sources(&self, pattern: &str, syntax: PatternSyntax) -> Result<Vec<String>, Error> {
-        let filter = topic_filter(pattern, syntax)?;
+        let pattern = compile_pattern(pattern, syntax)?;
         Ok(self.node.catalog.read(|catalog| {
-            let topics = catalog.active_topics().filter(|topic| topic.queue.is_none());
-            topics.map(|topic| &topic.name).filter(|name| filter.allows(name)).cloned().collect()
+            let topics = matching_topics(catalog, &pattern, TopicId(0));
+            topics.into_iter().map(|topic| topic.name.clone()).collect()
         }))
     }
 
@@ -226,7 +226,7 @@ impl Feeds {
     }
 }
 
-fn progress(Lag { topic, partition, outcome, records: lag }: Lag) -> FeedPartition {
+fn progress(Lag { topic, partition, outcome, records: lag, .. }: Lag) -> FeedPartition {
     let ((offset, end_offset), error) = match outcome {
         Ok(offsets) => (offsets, String::new()),
         Err(error) => ((0, 0), error.detail),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_log::subscriptions::MatchCounts;
-use kontiki_queues::{NewMessage, staging};
+use kontiki_queues::{MESSAGES_MAX, NewMessage, staging};
 use kontiki_records::Record;
 use kontiki_shards::batch::replication_time;
 use kontiki_shards::leader_read::ReadContext;
@@ -20,10 +20,11 @@ use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::ExpiredRange;
 use kontiki_state::partition::transaction::AdvancePosition;
 use kontiki_state::rejection::TransactionRejection;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::feeds::pacing::{self, Pacing};
-use crate::feeds::source::{self, Selection, Source};
+use crate::feeds::source::{self, RECORDS_MAX, Selection, Source};
 use crate::feeds::{Feeds, skip};
 use crate::unit::{Unit, UnitWrite};
 
@@ -33,6 +34,10 @@ const UNIT_BYTES: usize = 1 << 20;
 pub(super) const UNIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which an idle copier checks for records, in case it has missed a notification.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// The same for a copier that waits for demand during an upgrade, when signals may be missing.
+const UPGRADE_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before a copier waits for demand, which lets several signals share the next pass.
+const DEMAND_DELAY: Duration = Duration::from_millis(2);
 /// Minimum time between two log lines of a copier. A queue with slow consumers is full repeatedly.
 const LOG_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -44,6 +49,8 @@ enum Progress {
     CaughtUp,
     /// Like `CaughtUp`, but none of the new records matched.
     Unmatched,
+    /// A share group does not need the remaining records yet.
+    Ahead,
 }
 
 /// The task of one feed in one partition.
@@ -51,6 +58,8 @@ pub(crate) struct Copier {
     service: Arc<Feeds>,
     source: Source,
     pacing: Pacing,
+    /// Set for the feed of a share group.
+    demand: Option<watch::Receiver<Instant>>,
     /// The stored position; `None` if it must be read.
     stored: Option<u64>,
     /// All records below this offset were copied or do not match.
@@ -65,9 +74,12 @@ pub(crate) struct Copier {
 
 impl Copier {
     pub(crate) fn new(service: &Arc<Feeds>, source: Source) -> Self {
+        let demand = source.row.share().map(|_| service.demands.watch(source.row.id));
         Self {
             service: Arc::clone(service),
-            pacing: Pacing::new(),
+            // A share group has few copies in reserve, so larger units let its copier catch up.
+            pacing: Pacing::new(if demand.is_some() { RECORDS_MAX } else { MESSAGES_MAX }),
+            demand,
             stored: None,
             next: source.first_offset(),
             skipped: ExpiredRange::default(),
@@ -100,6 +112,7 @@ impl Copier {
                     continue;
                 }
                 Progress::CaughtUp => {}
+                Progress::Ahead => sleep(DEMAND_DELAY).await,
                 Progress::Unmatched => {
                     let delay = pacing::unmatched_delay(self.service.statuses.readers(partition));
                     if !delay.is_zero() {
@@ -107,12 +120,18 @@ impl Copier {
                     }
                 }
             }
+            let is_ahead = matches!(progress, Progress::Ahead);
+            let polls = is_ahead && !self.service.node.supports(FeatureLevel::SHARE_DEMAND);
             let wake_at = match self.needs_checkpoint() {
                 true => self.checkpoint_at,
+                false if polls => Instant::now() + UPGRADE_INTERVAL,
                 false => Instant::now() + RECHECK_INTERVAL,
             };
             // A timeout only starts the next pass.
-            let _ = timeout_at(wake_at, appends.changed()).await;
+            match self.demand.as_mut().filter(|_| is_ahead) {
+                Some(demand) => _ = timeout_at(wake_at, demand.changed()).await,
+                None => _ = timeout_at(wake_at, appends.changed()).await,
+            }
         }
     }
 
@@ -133,9 +152,14 @@ impl Copier {
             self.load(&reading, expired_to).await?;
         }
         let mut progress = Progress::CaughtUp;
-        if self.next < end {
-            let max_bytes = self.pacing.read_bytes();
-            let selection = self.source.select(&service, &reading, self.next, max_bytes).await?;
+        let mut capacity = if self.next < end { RECORDS_MAX } else { 0 };
+        let until = self.demand.as_mut().map(|it| *it.borrow_and_update());
+        if let Some(until) = until.filter(|_| capacity > 0) {
+            capacity = service.share_capacity(&self.source.feed().queue, until).await?;
+        }
+        if capacity > 0 {
+            let limits = (self.pacing.read_bytes(capacity), capacity);
+            let selection = self.source.select(&service, &reading, self.next, limits).await?;
             if selection.records.is_empty() {
                 progress = Progress::Unmatched;
             }
@@ -157,7 +181,8 @@ impl Copier {
         if self.needs_checkpoint() && Instant::now() >= self.checkpoint_at {
             self.commit(Vec::new(), self.next).await?;
         }
-        Ok(if self.next < end { Progress::Behind } else { progress })
+        let remaining = if capacity > 0 { Progress::Behind } else { Progress::Ahead };
+        Ok(if self.next < end { remaining } else { progress })
     }
 
     fn needs_checkpoint(&self) -> bool {
@@ -263,7 +288,9 @@ impl Copier {
     async fn commit(&mut self, messages: Vec<NewMessage>, offset: u64) -> Result<(), Error> {
         let timeout = UNIT_TIMEOUT + replication_time(messages.iter().map(staging::bytes_of).sum());
         let mut writes = Vec::with_capacity(2);
-        if !messages.is_empty() {
+        let (sends, mut rest) = (messages.len().div_ceil(MESSAGES_MAX), messages.into_iter());
+        for _ in 0..sends {
+            let messages = rest.by_ref().take(MESSAGES_MAX).collect();
             writes.push(UnitWrite::Send { queue: self.source.feed().queue.clone(), messages });
         }
         let key = self.source.key();
@@ -284,8 +311,7 @@ impl Copier {
     fn fail(&mut self, error: Error) -> Duration {
         self.stored = None;
         let (delay, is_paused) = self.pacing.fail(&error, self.service.statuses.retrying());
-        // A share group's queue is meant to hold only the start of a backlog.
-        if !is_paused || self.source.row.share().is_some() && pacing::is_full(&error) {
+        if !is_paused {
             self.resume();
             return delay;
         }

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use kontiki_queues::MESSAGES_MAX;
 use kontiki_shards::{Backoff, Code, Error, Kind};
 use tokio::time::Instant;
 
@@ -19,13 +18,15 @@ const BACKOFF_MIN: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(crate) struct Pacing {
     batch_max: usize,
+    /// The size to which batches grow.
+    limit: usize,
     /// The time of the first failure since the last success, and the latest delay.
     failing: Option<(Instant, Duration)>,
 }
 
 impl Pacing {
-    pub(crate) fn new() -> Self {
-        Self { batch_max: MESSAGES_MAX, failing: None }
+    pub(crate) fn new(limit: usize) -> Self {
+        Self { batch_max: limit, limit, failing: None }
     }
 
     /// Returns the maximum number of messages in the next unit of work.
@@ -34,13 +35,13 @@ impl Pacing {
     }
 
     /// Returns the bytes to read next. A full queue then causes only small reads.
-    pub(crate) fn read_bytes(&self) -> u32 {
-        let bytes = (self.batch_max * READ_BYTES_PER_MESSAGE).max(READ_BYTES_MIN);
+    pub(crate) fn read_bytes(&self, capacity: usize) -> u32 {
+        let bytes = (self.batch_max.min(capacity) * READ_BYTES_PER_MESSAGE).max(READ_BYTES_MIN);
         u32::try_from(bytes).unwrap_or(u32::MAX)
     }
 
     pub(crate) fn succeed(&mut self) {
-        self.batch_max = (self.batch_max * 2).min(MESSAGES_MAX);
+        self.batch_max = (self.batch_max * 2).min(self.limit);
         self.failing = None;
     }
 
@@ -84,7 +85,7 @@ fn is_about_messages(error: &Error) -> bool {
     is_full(error) || error.kind == Kind::Invalid
 }
 
-pub(crate) fn is_full(error: &Error) -> bool {
+fn is_full(error: &Error) -> bool {
     error.kind == Kind::Throttled
         && error.code.is_state_machine_code()
         && error.code != Code::TRANSACTION_LIMIT
@@ -99,6 +100,7 @@ fn is_transient(error: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_queues::MESSAGES_MAX;
     use kontiki_state::rejection::{QueueFull, Rejection};
     use kontiki_storage::id::PartitionId;
 
@@ -111,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_refused_batch_shrinks_to_one_message_and_grows_again() {
-        let mut pacing = Pacing::new();
+        let mut pacing = Pacing::new(MESSAGES_MAX);
         assert!(!pacing.shrink(MESSAGES_MAX, &Error::stopping()));
         assert_eq!(pacing.batch_max(), MESSAGES_MAX);
         while pacing.shrink(pacing.batch_max(), &full()) {}
@@ -122,8 +124,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_full_queue_is_a_pause_at_once_and_a_missing_leader_only_if_it_lasts() {
-        assert_eq!(Pacing::new().fail(&full(), 0), (BACKOFF_MIN, true));
-        let (mut pacing, error) = (Pacing::new(), Error::leader_timeout("shard 1"));
+        assert_eq!(Pacing::new(MESSAGES_MAX).fail(&full(), 0), (BACKOFF_MIN, true));
+        let (mut pacing, error) = (Pacing::new(MESSAGES_MAX), Error::leader_timeout("shard 1"));
         assert_eq!(pacing.fail(&error, 0), (BACKOFF_MIN, false));
         tokio::time::sleep(TRANSIENT_MAX).await;
         assert_eq!(pacing.fail(&error, 0), (BACKOFF_MIN * 2, true));

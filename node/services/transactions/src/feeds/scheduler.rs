@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_log::subscriptions::topic_filter;
+use kontiki_log::subscriptions::{Pattern, matching_topics, pattern_of};
 use kontiki_raft::Shard;
-use kontiki_shards::{NameFilter, PartitionLocation, Tasks};
+use kontiki_shards::{PartitionLocation, Tasks};
 use kontiki_state::catalog::{Catalog, CatalogVersion, Subscription, Topic};
 use kontiki_state::group::TopicPartition;
 use kontiki_state::partition::PositionKey;
@@ -42,8 +42,7 @@ pub(crate) async fn run(service: &Arc<Feeds>) {
 /// A feed and the topics that it reads.
 struct TrackedFeed {
     row: Arc<Subscription>,
-    /// `None` if the feed names exactly one topic.
-    pattern: Option<NameFilter>,
+    pattern: Pattern,
     /// The lowest topic id that has not been compared with the pattern.
     next_topic: TopicId,
     topics: BTreeSet<TopicId>,
@@ -52,25 +51,15 @@ struct TrackedFeed {
 impl TrackedFeed {
     /// Returns `None` if the subscription is not a feed.
     fn of(row: &Subscription) -> Option<Self> {
-        let pattern = match row.feed.as_ref()?.is_exact {
-            true => None,
-            // The pattern was validated when the feed was created.
-            false => Some(topic_filter(&row.pattern, row.syntax).ok()?),
-        };
+        let pattern = row.feed.as_ref().and_then(|_| pattern_of(row).ok())?;
         let (row, topics) = (Arc::new(row.clone()), BTreeSet::new());
         Some(Self { row, pattern, next_topic: TopicId(0), topics })
     }
 
     fn refresh(&mut self, catalog: &Catalog) {
-        let is_source = |topic: &&Topic| topic.is_active() && topic.queue.is_none();
         self.topics.retain(|id| catalog.topic(*id).is_some_and(Topic::is_active));
-        if let Some(pattern) = &self.pattern {
-            let new = catalog.topics_from(self.next_topic).filter(is_source);
-            self.topics.extend(new.filter(|it| pattern.allows(&it.name)).map(|it| it.topic));
-        } else {
-            let topic = catalog.topic_named(&self.row.pattern).filter(is_source);
-            self.topics.extend(topic.map(|it| it.topic));
-        }
+        let new = matching_topics(catalog, &self.pattern, self.next_topic);
+        self.topics.extend(new.iter().map(|it| it.topic));
         self.next_topic = catalog.next_topic();
     }
 
@@ -88,9 +77,12 @@ impl TrackedFeed {
         {
             return found;
         }
+        let (first, count) = share.map_or((0, usize::MAX), |it| (it.at.partition, 1));
         let topics = self.topics.iter().filter_map(|id| catalog.topic(*id));
         for topic in topics.filter(|topic| topic.is_active()) {
-            for (number, at) in (0..).zip(&topic.partitions) {
+            for (number, at) in
+                (first..).zip(topic.partitions.iter().skip(first as usize).take(count))
+            {
                 let (partition, shard) = (at.partition, at.shard);
                 let location = PartitionLocation { topic: topic.topic, partition, shard };
                 let is_read =

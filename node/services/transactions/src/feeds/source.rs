@@ -26,7 +26,7 @@ use crate::feeds::share;
 use crate::feeds::{Feeds, is_persistent};
 
 /// Maximum number of matching records of one read. A stored batch can have far more.
-const RECORDS_MAX: usize = 4_000;
+pub(super) const RECORDS_MAX: usize = 4_000;
 /// A read takes no further batch once it has decompressed this much. Each selected record keeps its
 /// whole batch in memory.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
@@ -175,13 +175,13 @@ impl Source {
     }
 
     /// Reads about `max_bytes` of committed records at `offset`, which must be below the end of the
-    /// [`range`](Self::range), and returns those that match.
+    /// [`range`](Self::range), and returns at most `max_records` that match.
     pub(crate) async fn select(
         &mut self,
         service: &Feeds,
         reading: &ReadContext<'_>,
         offset: u64,
-        max_bytes: u32,
+        (max_bytes, max_records): (u32, usize),
     ) -> Result<Selection, Error> {
         if self.is_store && self.events.is_none() {
             self.events = Some(CompiledFilter::new(&self.feed().events)?);
@@ -195,7 +195,7 @@ impl Source {
         }
         let mut selection = match call::Select::parse(response)?.pop() {
             Some(SelectedPart::Done(selected)) if selected.next_offset > offset => {
-                self.decode(selected, payloads)
+                self.decode(selected, payloads, max_records.min(RECORDS_MAX))
             }
             Some(SelectedPart::Failed { failed, .. }) => Err(failed.into()),
             Some(SelectedPart::Done(_)) | None => {
@@ -246,7 +246,12 @@ impl Source {
         Ok(())
     }
 
-    fn decode(&self, selected: SelectedRecords, payloads: Vec<Bytes>) -> Result<Selection, Error> {
+    fn decode(
+        &self,
+        selected: SelectedRecords,
+        payloads: Vec<Bytes>,
+        max_records: usize,
+    ) -> Result<Selection, Error> {
         let SelectedRecords { next_offset: next, failed_offsets: failed, unmatched, .. } = selected;
         let expired_to = selected.expired_to.unwrap_or(0);
         let mut selection =
@@ -261,7 +266,7 @@ impl Source {
             for record in records {
                 let record = record?;
                 let offset = offsets.next().unwrap_or(record.offset.cast_unsigned());
-                if is_full || selection.records.len() + selection.returned.len() == RECORDS_MAX {
+                if is_full || selection.records.len() + selection.returned.len() == max_records {
                     return Ok(Selection { next: offset, ..selection });
                 }
                 match &self.events {

@@ -25,9 +25,9 @@ pub(crate) const CREATING_MAX: usize = 16;
 /// Maximum number of partitions of all groups. Readers create them, and must not be able to use up
 /// the cluster's subscriptions.
 const PARTITIONS_MAX: usize = SUBSCRIPTIONS_MAX as usize / 2;
-/// The settings of a partition's queue that no config changes. The rest of a backlog stays in the
-/// topic. Any size fits, because a refused record would stop its partition. A copy is kept as long
-/// as its record: see `cleanup`.
+/// The settings of a partition's queue that no config changes; `demand` usually keeps it far below
+/// its limits. Any size fits, because a refused record would stop its partition. A copy is kept as
+/// long as its record: see `cleanup`.
 const QUEUE_SETTINGS: [(&str, &str); 6] = [
     ("retention_ms", "-1"),
     ("length_max", "50000"),
@@ -57,7 +57,7 @@ pub struct Progress {
     pub end: u64,
     /// The number of records that are neither acknowledged nor failed.
     pub waiting: u64,
-    /// The time at which the oldest of them was copied, in milliseconds since 1970.
+    /// When the first of them was copied, or else written, in milliseconds since 1970.
     pub oldest_ms: Option<i64>,
 }
 
@@ -359,8 +359,8 @@ impl Feeds {
         let (position, end) = lag.outcome?;
         let Plan { topic, name: queue, .. } = plan;
         if self.queues.queue(&queue).is_err() {
-            let (end, waiting) = (end.max(position), lag.records);
-            return Ok(Progress { topic, at, start: position, end, waiting, oldest_ms: None });
+            let (end, waiting, oldest_ms) = (end.max(position), lag.records, lag.oldest_ms);
+            return Ok(Progress { topic, at, start: position, end, waiting, oldest_ms });
         }
         let (first, counts) =
             tokio::try_join!(self.queues.peek(&queue, 0, 1), self.queues.describe_queue(&queue))?;
@@ -368,7 +368,7 @@ impl Feeds {
         let first = first.and_then(|(it, _)| records::offset_of(it, &topic, at.partition));
         let start = first.unwrap_or(position);
         let waiting = lag.records + counts.available + counts.leased + counts.scheduled;
-        let (end, oldest_ms) = (end.max(start), counts.oldest_ms);
-        Ok(Progress { topic, at, start, end, waiting, oldest_ms })
+        let oldest_ms = counts.oldest_ms.into_iter().chain(lag.oldest_ms).min();
+        Ok(Progress { topic, at, start, end: end.max(start), waiting, oldest_ms })
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_queues::inspection::{self, IDS_MAX};
 use kontiki_queues::{DeliveryState, Message};
 use kontiki_shards::discards::Reason;
-use kontiki_shards::{Error, is_ready_leader};
+use kontiki_shards::{Error, boxed, is_ready_leader};
 use kontiki_state::catalog::{Catalog, SharePartition};
 use kontiki_state::partition::read;
 use kontiki_storage::id::{ShardId, SubscriptionId};
@@ -29,7 +29,7 @@ pub(super) struct Deleted {
 impl Deleted {
     /// As in Kafka, a record that has left its topic is not delivered, unless it was redriven.
     pub(super) fn covers(self, offset: u64, message: &Message) -> bool {
-        offset < self.log_start && !records::is_redriven(message)
+        offset < self.log_start && !records::is_redriven(&message.headers)
     }
 }
 
@@ -54,16 +54,15 @@ pub(crate) async fn run(service: &Arc<Feeds>) {
             }
         }
         let earlier = std::mem::take(&mut swept);
-        for target in node.catalog.read(targets) {
-            if !node.catalog.locate(&target.topic, target.partition).is_ok_and(|it| leads(it.shard))
-            {
+        for Target { feed, name, topic, partition } in node.catalog.read(targets) {
+            if !node.catalog.locate(&topic, partition).is_ok_and(|it| leads(it.shard)) {
                 continue;
             }
-            let deleted = service.deleted_offsets(&target.topic, target.partition);
-            let is_swept = deleted.log_start <= earlier.get(&target.feed).copied().unwrap_or(0);
+            let deleted = service.deleted_offsets(&topic, partition);
+            let is_swept = deleted.log_start <= earlier.get(&feed).copied().unwrap_or(0);
             // After a failure, the next round starts again.
-            if is_swept || Box::pin(service.sweep(&target, deleted)).await.unwrap_or(false) {
-                swept.insert(target.feed, deleted.log_start);
+            if is_swept || service.sweep(&name, &topic, partition, deleted).await.unwrap_or(false) {
+                swept.insert(feed, deleted.log_start);
             }
         }
     }
@@ -101,8 +100,14 @@ impl Feeds {
 
     /// Deletes the copies of deleted records from a queue, which may have no consumer. Those that a
     /// member holds stay, because it can still acknowledge them. Returns whether none has stayed.
-    async fn sweep(&self, target: &Target, deleted: Deleted) -> Result<bool, Error> {
-        let Target { name, topic, partition, .. } = target;
+    #[boxed]
+    pub(super) async fn sweep(
+        &self,
+        name: &str,
+        topic: &str,
+        partition: u32,
+        deleted: Deleted,
+    ) -> Result<bool, Error> {
         // Usually the first message is newer already.
         let (mut next, mut max, mut is_complete) = (Some(0), 1, true);
         while let Some(from) = next {
@@ -110,7 +115,7 @@ impl Feeds {
             let (mut ids, mut missed) = (Vec::new(), 0);
             (next, max) = (page.next, IDS_MAX as u32);
             for (message, state) in page.messages {
-                let Some(offset) = records::offset_of(&message, topic, *partition) else {
+                let Some(offset) = records::offset_of(&message, topic, partition) else {
                     continue;
                 };
                 let is_deleted = deleted.covers(offset, &message);
@@ -119,7 +124,7 @@ impl Feeds {
                 } else if is_deleted {
                     missed += u64::from(offset < deleted.expired_to);
                     ids.push(message.message_id);
-                } else if !records::is_redriven(&message) {
+                } else if !records::is_redriven(&message.headers) {
                     next = None;
                 }
             }

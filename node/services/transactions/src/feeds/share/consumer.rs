@@ -21,6 +21,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::Settings;
 use super::cleanup::Deleted;
 use super::records::{self, Acquired, Copy};
 use crate::feeds::Feeds;
@@ -101,6 +102,10 @@ struct Slot {
     is_busy: bool,
     /// Whether messages have come too late for a slow member, since the queue last had no backlog.
     is_left_out: bool,
+    /// Whether the next record will probably be sent alone, so that leasing more would be wasted.
+    is_isolating: bool,
+    /// The receipts of a running receive that is returning some of its messages.
+    unsent: Vec<String>,
     /// The duration of the last receive that had messages.
     receive_time: Duration,
     /// Orders the partitions by their last turn in a response.
@@ -131,6 +136,10 @@ enum Phase {
 /// Receipts, each with the action on its message.
 type Settlements = Vec<(String, Action)>;
 type Taken = Vec<(TopicPartition, Result<Vec<Copy>, Error>)>;
+
+fn receipts(copies: Vec<Copy>) -> Vec<String> {
+    copies.into_iter().map(|it| it.message.receipt).collect()
+}
 
 fn is_transient(error: &Error) -> bool {
     error.is_retryable() || error.kind == Kind::Unknown
@@ -219,6 +228,8 @@ impl Consumer {
 
     /// Takes the received messages that fit into a response, and records their leases.
     fn take(&self, fetch: &Fetch) -> Taken {
+        let settings = self.feeds.share_settings(&self.group);
+        let is_last = |all: &[Copy]| all.iter().any(|it| settings.is_last(it.message.acquired));
         let (mut slots, mut taken) = (self.slots(), Vec::new());
         let (mut records_left, mut bytes) = (fetch.records_max, 0);
         let turn = 1 + slots.values().map(|slot| slot.turn).max().unwrap_or(0);
@@ -230,8 +241,11 @@ impl Consumer {
         for (at, slot) in ready {
             match std::mem::take(&mut slot.phase) {
                 Phase::Failed(error) => taken.push((*at, Err(error))),
+                // A last delivery is not sent with the records of other partitions either.
                 Phase::Received(mut copies, since)
-                    if records_left > 0 && bytes < fetch.bytes_max =>
+                    if records_left > 0
+                        && bytes < fetch.bytes_max
+                        && (bytes == 0 || !is_last(&copies)) =>
                 {
                     let fitting = copies.iter().take(records_left).take_while(|it| {
                         let fits = bytes < fetch.bytes_max;
@@ -248,7 +262,8 @@ impl Consumer {
                     if !rest.is_empty() {
                         slot.phase = Phase::Received(rest, since);
                     }
-                    (records_left, slot.turn) = (records_left - count, turn);
+                    records_left = if is_last(&copies) { 0 } else { records_left - count };
+                    slot.turn = turn;
                     taken.push((*at, Ok(copies)));
                 }
                 phase @ (Phase::Idle | Phase::Receiving(_) | Phase::Received(..)) => {
@@ -273,12 +288,21 @@ impl Consumer {
         let (mut slots, now) = (self.slots(), Instant::now());
         let busy = slots.values().filter(|slot| slot.is_busy).count();
         let wait = until.saturating_duration_since(now).min(RECEIVE_WAIT_MAX);
+        // A slow member would return the messages of more partitions than a response has records.
+        let left_out = slots.iter().filter(|(at, it)| {
+            it.is_left_out && matches!(it.phase, Phase::Idle) && fetch.partitions.contains(at)
+        });
+        let turns = BTreeSet::from_iter(left_out.map(|(at, it)| (it.turn, *at)));
+        let first_skipped = turns.into_iter().nth(fetch.records_max);
         for at in fetch.partitions.iter() {
             let slot = slots.entry(*at).or_default();
-            if matches!(slot.phase, Phase::Idle) {
+            let is_skipped =
+                slot.is_left_out && first_skipped.is_some_and(|it| it <= (slot.turn, *at));
+            if matches!(slot.phase, Phase::Idle) && !is_skipped {
                 // The busy partitions divide a response, and so do all in case they become busy.
                 let sharing = if slot.is_busy { busy } else { fetch.partitions.len() };
                 let fitting = match slot.message_bytes {
+                    _ if slot.is_isolating => 1,
                     0 if fetch.partitions.len() > UNMEASURED_PARTITIONS_MAX => 1,
                     bytes => fetch.bytes_max.div_ceil(bytes.max(1)),
                 };
@@ -305,11 +329,12 @@ impl Consumer {
         let (since, is_busy) = (Instant::now(), received.as_ref().is_ok_and(|it| !it.is_empty()));
         if let Some(slot) = self.slots().get_mut(&at) {
             slot.is_busy = is_busy;
+            slot.is_left_out &= received.as_ref().is_ok_and(|it| it.len() == max);
+            slot.unsent = Vec::new();
             if is_busy {
                 slot.receive_time = since - started;
             }
             if let Ok(copies) = &received {
-                slot.is_left_out &= copies.len() == max;
                 let bytes: usize = copies.iter().map(|it| records::bytes_of(&it.message)).sum();
                 slot.message_bytes = bytes.checked_div(copies.len()).unwrap_or(slot.message_bytes);
             }
@@ -336,13 +361,13 @@ impl Consumer {
             Some((Arc::clone(&slot.attachment.as_ref()?.1), copies))
         });
         if let Some((consumer, copies)) = untaken {
-            self.return_copies(&consumer, copies).await;
+            self.return_unsent(&consumer, receipts(copies)).await;
         }
     }
 
     /// Ends the leases of messages that the member was not sent, without using a delivery.
-    async fn return_copies(&self, consumer: &Attachment, copies: Vec<Copy>) {
-        let returned = copies.into_iter().map(|it| (it.message.receipt, Action::Return));
+    async fn return_unsent(&self, consumer: &Attachment, receipts: Vec<String>) {
+        let returned = receipts.into_iter().map(|it| (it, Action::Return));
         // After a failure, the messages return when their leases end.
         let _ = self.settle(&consumer.queue, returned.collect()).await;
     }
@@ -363,6 +388,7 @@ impl Consumer {
             Arc::clone(&slot.attachment.get_or_insert_with(new).1)
         });
         let Some(attachment) = attachment else { return Ok(Vec::new()) };
+        self.feeds.signal_demand(&plan, at.partition);
         let receive = Receive {
             queue: plan.name.clone(),
             max: max as u32,
@@ -398,10 +424,42 @@ impl Consumer {
             omitted.extend(is_repeated.then(|| (later.message.receipt.clone(), Action::Return)));
             is_repeated
         });
+        let has_deleted = omitted.iter().any(|(_, it)| matches!(it, Action::Acknowledge));
+        let surplus = self.split_surplus(at, &plan.settings, &mut copies);
+        omitted.extend(surplus.into_iter().map(|it| (it, Action::Return)));
         if self.settle(&plan.name, omitted).await.is_ok() {
             self.feeds.node.discards.record(Reason::Overtaken, &plan.topic, missed);
         }
+        // Small receives would take long to pass the copies of a deleted backlog.
+        if has_deleted && copies.is_empty() {
+            let _ = self.feeds.sweep(&plan.name, &plan.topic, at.partition, deleted).await;
+        }
         Ok(copies)
+    }
+
+    /// Removes the copies that must not be sent with the first ones, and returns their receipts.
+    fn split_surplus(
+        &self,
+        at: TopicPartition,
+        settings: &Settings,
+        copies: &mut Vec<Copy>,
+    ) -> Vec<String> {
+        let (mut kept, mut max) = (0, copies.len());
+        while let Some(next) = copies.get(kept) {
+            max = max.min(settings.batch_max(next.message.acquired, copies.len()));
+            if kept >= max {
+                break;
+            }
+            kept += 1;
+        }
+        if let Some(slot) = self.slots().get_mut(&at) {
+            let next = copies.get(kept).or(copies.last()).map(|it| it.message.acquired);
+            slot.is_isolating = next.is_some_and(|it| settings.batch_max(it, MESSAGES_MAX) == 1);
+            if kept < copies.len() {
+                slot.unsent = copies.iter().map(|it| it.message.receipt.clone()).collect();
+            }
+        }
+        receipts(copies.split_off(kept))
     }
 
     /// Applies a member's decisions on records of one partition, whose offsets must not overlap.
@@ -504,11 +562,10 @@ impl Consumer {
     #[boxed]
     pub async fn close(&self) {
         // Each partition is closed by itself, because a running receive must not end meanwhile.
-        let close = async |Slot { attachment, phase, .. }| {
+        let close = async |Slot { attachment, phase, unsent, .. }| {
             let Some((_, consumer)) = attachment else { return };
-            if let Phase::Received(copies, _) = phase {
-                self.return_copies(&consumer, copies).await;
-            }
+            let unsent = if let Phase::Received(all, _) = phase { receipts(all) } else { unsent };
+            self.return_unsent(&consumer, unsent).await;
             detach(Arc::clone(&self.feeds), consumer).await;
         };
         let slots = std::mem::take(&mut *self.slots());

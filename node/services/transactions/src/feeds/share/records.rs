@@ -54,8 +54,11 @@ pub(super) fn offset_of(message: &Message, topic: &str, partition: u32) -> Optio
     number(headers, OFFSET).filter(|_| is_own)
 }
 
-pub(super) fn is_redriven(message: &Message) -> bool {
-    message.headers.iter().any(|it| it.name.starts_with(DEAD_LETTER_PREFIX))
+/// Whether a copy has failed in its group. The record's own headers precede those of the feed, and
+/// do not count: a topic can collect the dead letters of any queue.
+pub(super) fn is_redriven(headers: &[Header]) -> bool {
+    let mut added = headers.iter().rev().take_while(|it| it.name != OFFSET);
+    added.any(|it| it.name.starts_with(DEAD_LETTER_PREFIX))
 }
 
 pub(super) fn bytes_of(message: &Message) -> usize {
@@ -103,4 +106,18 @@ pub(super) fn encode(copies: &[Copy]) -> Result<Acquired, Error> {
         rest = later;
     }
     Ok(acquired)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_dead_letter_headers_after_those_of_the_feed_mark_a_redrive() {
+        let dead = || Header::new("kontiki.dlq.source", "jobs");
+        let mut headers = vec![dead(), Header::new(OFFSET, "7"), Header::new(TIMESTAMP, "1")];
+        assert!(!is_redriven(&headers));
+        headers.push(dead());
+        assert!(is_redriven(&headers));
+    }
 }

@@ -78,11 +78,44 @@ impl Settings {
             may_renew: text(share::RENEW_ENABLE) != Some("false"),
         }
     }
+
+    /// Whether a record is on a redelivery after which it has failed.
+    pub(super) fn is_last(&self, deliveries: u32) -> bool {
+        deliveries >= self.delivery_limit.max(2)
+    }
+
+    /// Returns how many of `count` records may be sent together, if one is on this delivery. As in
+    /// Kafka (KAFKA-17541), each delivery after half the limit halves them, and the last is alone,
+    /// so that a record that fails its whole batch fails no other for good.
+    pub(super) fn batch_max(&self, deliveries: u32, count: usize) -> usize {
+        let halvings = deliveries.saturating_sub(self.delivery_limit.div_ceil(2).max(2));
+        if self.is_last(deliveries) { 1 } else { count.checked_shr(halvings).unwrap_or(0).max(1) }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_late_redeliveries_have_smaller_batches() {
+        let sizes = |delivery_limit| {
+            let settings = Settings {
+                lock_ms: 30_000,
+                delivery_limit,
+                locks_max: 2_000,
+                reset: OffsetReset::Latest,
+                is_read_committed: false,
+                may_renew: true,
+            };
+            Vec::from_iter((1..=delivery_limit).map(|it| settings.batch_max(it, 512)))
+        };
+        assert_eq!(sizes(1), [512]);
+        assert_eq!(sizes(2), [512, 1]);
+        assert_eq!(sizes(5), [512, 512, 512, 256, 1]);
+        assert_eq!(sizes(10), [512, 512, 512, 512, 512, 256, 128, 64, 32, 1]);
+        assert_eq!(sizes(32_767)[32_000], 1);
+    }
 
     #[test]
     fn a_duration_has_days_hours_minutes_and_seconds_in_this_order() {
