@@ -65,7 +65,8 @@ def check_example(folder: Path) -> None:
 
 
 def lint_format(_: Path) -> None:
-    equal(run(tool("go") / "gofmt", "-l", TESTS, EXAMPLE, ROOT / "docs/clients/go"), "")
+    folders = TESTS, EXAMPLE, ROOT / "docs/clients/go", ROOT / "tests/compare"
+    equal(run(tool("go") / "gofmt", "-l", *folders), "")
 
 
 def lint_vet(_: Path) -> None:

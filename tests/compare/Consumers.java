@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorCompletionService;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -28,6 +29,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.GroupIdNotFoundException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
@@ -62,6 +64,8 @@ record Consumers(String addresses, String topic) {
       case "create" -> create(n[0]);
       case "sync" -> sync(n[0] == 1);
       case "fill" -> fill(n[0], 0, n[1], 0);
+      case "join" -> join(n[0]);
+      case "earliest" -> startAtEarliest(topic);
       case "share" -> {
         return share(n[0], n[1], n[2]);
       }
@@ -95,6 +99,34 @@ record Consumers(String addresses, String topic) {
     }
   }
 
+  private void startAtEarliest(String group) throws Exception {
+    configure(ConfigResource.Type.GROUP, group, "share.auto.offset.reset", "earliest");
+  }
+
+  /** Waits until all members of the topic's share group have the assignment of its last epoch. */
+  private void join(int members) throws Exception {
+    try (var admin = Admin.create(settings())) {
+      var described = admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic);
+      long leaders = described.partitions().stream().map(it -> it.leader()).distinct().count();
+      check(leaders > 1, "one node leads all partitions");
+      for (double start = now(); now() - start < STALL_S; Thread.sleep(500)) {
+        try {
+          var group = admin.describeShareGroups(List.of(topic)).all().get().get(topic);
+          var ready =
+              group.members().stream()
+                  .filter(it -> it.memberEpoch() == group.groupEpoch())
+                  .filter(it -> !it.assignment().topicPartitions().isEmpty());
+          if (ready.count() == members) {
+            return;
+          }
+        } catch (ExecutionException error) {
+          check(error.getCause() instanceof GroupIdNotFoundException, error.toString());
+        }
+      }
+    }
+    check(false, "the workers did not get their partitions");
+  }
+
   /** Writes numbered records to the partitions in turn, spread over that many milliseconds. */
   private Void fill(int partitions, int first, int end, int ms) throws Exception {
     var failure = new AtomicReference<Exception>();
@@ -117,7 +149,7 @@ record Consumers(String addresses, String topic) {
   /** Returns the rate of a new share group, from the record {@code first} until either limit. */
   private double share(int first, int end, int ms) throws Exception {
     String group = topic + "-" + System.nanoTime();
-    configure(ConfigResource.Type.GROUP, group, "share.auto.offset.reset", "earliest");
+    startAtEarliest(group);
     var drain = new Drain(first, end, ms / 1e3);
     Callable<Void> member =
         () -> {

@@ -166,7 +166,8 @@ class JavaTools:
     @classmethod
     def lint(cls) -> None:
         sources = {cls.source(tool): it for tool, it in cls.ARTIFACTS.items()}
-        for name, artifacts in (sources | {"Consumers.java": KAFKA_TOOLS}).items():
+        sources |= dict.fromkeys(["Consumers.java", "ShareWorkers.java"], KAFKA_TOOLS)
+        for name, artifacts in sources.items():
             program, *class_path = java(artifacts)
             options = [
                 "-J-XX:TieredStopAtLevel=1",

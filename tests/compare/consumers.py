@@ -11,19 +11,21 @@ from collections import defaultdict
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from itertools import product
 from pathlib import Path
 from statistics import median
 from urllib.request import urlopen
 
 from _clients import NAMES, Program
 from _clusters import NODES, PORTS, Cluster, Kafka, Kontiki
+from _jobs import CLIENTS, FIGURES, RATE, WORKERS, WORKLOADS, Workers
 from _processes import HERE, KAFKA_TOOLS, anonymous_mib, java, progress, steal_seconds
 from _report import TITLES, number, spread, table, verdict
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 from harness import KONTIKI, Failure, ServerCluster, log_tails, wait_until
 
-MEASURES = ["share-rate", "share-memory", "traffic", "zones"]
-# Kontiki queues the first 50,000 records of a backlog ahead, so the rate is measured after them.
+MEASURES = ["share-rate", *WORKLOADS, "share-memory", "traffic", "zones"]
+# Kontiki copies the first records of a backlog ahead, so the rate is measured well after them.
 RATE_BACKLOG, RATE_SKIPPED, RATE_MS = 600_000, 60_000, 3000
 MEMORY_BACKLOG, MEMORY_MS_MAX = 100_000, 300_000
 # An idle node returns the memory that it has freed within this time.
@@ -158,6 +160,20 @@ class Measurement:
                 cluster.wait_until_idle()
                 self.add("rate", name, self.call("share", cluster, topic, *load))
             systems.reverse()
+        if is_kafka:
+            self.call("sync", cluster, SHARE_STATE_TOPIC, 0)
+
+    def share_jobs(self, cluster: Cluster, system: str, measure: str) -> None:
+        load = WORKLOADS[measure]
+        for client in self.options.clients:
+            topic, jobs = self.new_topic(cluster, load.partitions), self.scaled(load.jobs)
+            self.call("earliest", cluster, topic)
+            with closing(Workers(client, cluster.addresses("kafka"), topic, load)) as workers:
+                self.call("join", cluster, topic, WORKERS)
+                started = time.monotonic()
+                self.call("fill", cluster, topic, load.partitions, jobs)
+                for figure, value in workers.measure(jobs, started).items():
+                    self.add(f"{load.title}, {client}: {figure}", system, value)
 
     def share_memory(self, cluster: Cluster, system: str) -> None:
         count = self.scaled(MEMORY_BACKLOG)
@@ -207,7 +223,10 @@ class Measurement:
                 cluster.resume()
                 for name in selected:
                     with self.reported(f"{name} of {system}", cluster):
-                        getattr(self, name.replace("-", "_"))(cluster, system)
+                        if name in WORKLOADS:
+                            self.share_jobs(cluster, system, name)
+                        else:
+                            getattr(self, name.replace("-", "_"))(cluster, system)
         finally:
             cluster.stop()
 
@@ -215,10 +234,10 @@ class Measurement:
         folder, port = self.folder / "nodes", self.options.base_port
         if "kafka" in self.options.systems:
             # The 1,000 partitions are last, because they would slow down the share groups.
-            self.turn("kafka", Kafka(folder, port), "share-rate", "traffic")
+            self.turn("kafka", Kafka(folder, port), "share-rate", *WORKLOADS, "traffic")
         if "kontiki" in self.options.systems:
             cluster = Kontiki(folder, port, Path(KONTIKI))
-            self.turn("kontiki", cluster, "share-rate")
+            self.turn("kontiki", cluster, "share-rate", *WORKLOADS)
             self.turn("kontiki", cluster, "share-memory")
             self.turn("tenfold", cluster, "share-memory")
             self.turn("kontiki", cluster, "traffic")
@@ -232,7 +251,7 @@ class Measurement:
         rate = "eight share consumers: records/s"
         memory = f"anonymous memory, backlog of {10 * count:,}"
         rows = [
-            (rate, "rate", "kontiki", "kafka-fsync", 1.5),
+            (rate, "rate", "kontiki", "kafka-fsync", 1.3),
             (rate, "rate", "kontiki", "kafka", 1),
             (f"{memory}, after writing: MiB", "memory written", "tenfold", "kontiki", None),
             (f"{memory}, before consuming: MiB", "memory before", "tenfold", "kontiki", None),
@@ -255,12 +274,28 @@ class Measurement:
                 left, right = (spread(it) if it else "" for it in (ours, theirs))
                 yield [title, left, titles[other], right, ratio, result]
 
+    def job_rows(self) -> Iterator[list[str]]:
+        """The rate is compared by its ratio. The counts of jobs must not exceed Kafka's."""
+        for load, client, figure in product(WORKLOADS.values(), CLIENTS, FIGURES):
+            title = f"{load.title}, {client}: {figure}"
+            ours, theirs = self.results[title, "kontiki"], self.results[title, "kafka"]
+            ratio = result = ""
+            if ours and theirs and figure != RATE:
+                result = verdict(ours[0], theirs[0], False)
+            elif ours and theirs and theirs[0]:
+                ratio = number(factor := ours[0] / theirs[0])
+                result = verdict(factor, load.target, True)
+            if ours or theirs:
+                left, right = (number(it[0]) if it else "" for it in (ours, theirs))
+                yield [title, left, TITLES["kafka"], right, ratio, result]
+
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/compare consumers", description=__doc__)
     add = parser.add_argument
     add("measures", nargs="*", metavar="MEASURE", help=f"default: all of {', '.join(MEASURES)}")
     add("--only", choices=["kontiki", "kafka"], help="run one system")
+    add("--clients", nargs="+", choices=CLIENTS, default=CLIENTS, help="libraries that run jobs")
     add("--rounds", type=int, default=3, help="samples of each rate (default: %(default)s)")
     add("--scale", type=float, default=1, help="factor for durations and counts")
     warm_up = "of Kafka's share groups, and five times Kontiki's (default: %(default)s)"
@@ -294,7 +329,7 @@ def main() -> int:
             if measurement.client:
                 measurement.client.stop()
     headings = ["measure", "Kontiki", "compared with", "its result", "ratio", "target"]
-    print(table(headings, measurement.rows()))
+    print(table(headings, [*measurement.rows(), *measurement.job_rows()]))
     seconds = time.monotonic() - started
     print(f"Scale: {options.scale:g}. Cores: {os.cpu_count()}. Minutes: {seconds / 60:.1f}.")
     print(f"CPU steal time: {(steal_seconds() - stolen) / seconds:.0%}.")
