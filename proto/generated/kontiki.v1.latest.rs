@@ -695,6 +695,92 @@ pub mod definitions_server {
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionRecords {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(oneof = "partition_records::Data", tags = "3, 4, 5")]
+    pub data: ::core::option::Option<partition_records::Data>,
+}
+/// Nested message and enum types in `PartitionRecords`.
+pub mod partition_records {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Data {
+        /// Plain records, encoded by the node.
+        #[prost(message, tag = "3")]
+        Records(crate::v1::RecordSet),
+        /// One encoded record batch: Kafka's RecordBatch, magic 2, with its CRC. Stored unchanged,
+        /// except for the base offset and leader epoch. Its producer id, epoch and sequence are used for
+        /// idempotence.
+        #[prost(bytes, tag = "4")]
+        Batch(::prost::bytes::Bytes),
+        /// Plain records whose partitions the node chooses as Kafka's Java client does: by the murmur2
+        /// hash of the key. Records without a key go to one partition, which varies between requests.
+        /// Each partition gets one batch, which keeps the order of its records. `partition` and
+        /// `producer` must not be set. The whole request fails if the topic does not exist or the caller
+        /// may not write to it. Nodes that predate this field fail with INVALID.
+        #[prost(message, tag = "5")]
+        RecordsByKey(crate::v1::RecordSet),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProduceRequest {
+    /// Used only with ProduceStream: echoed in the response to this request.
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    #[prost(enumeration = "crate::v1::Acks", tag = "2")]
+    pub acks: i32,
+    /// Request timeout, 1 to 300,000 ms; 0 means 30,000. An earlier gRPC deadline takes precedence.
+    #[prost(uint32, tag = "3")]
+    pub timeout_ms: u32,
+    #[prost(enumeration = "crate::v1::Routing", tag = "4")]
+    pub routing: i32,
+    /// 1 to 1,024 partitions. `records_by_key` count once for each partition that they go to.
+    #[prost(message, repeated, tag = "5")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionRecords>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProduceResult {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Absent on success.
+    #[prost(message, optional, tag = "3")]
+    pub error: ::core::option::Option<crate::v1::Error>,
+    /// Offset of the first record; the others follow consecutively.
+    #[prost(uint64, tag = "4")]
+    pub base_offset: u64,
+    #[prost(bool, tag = "5")]
+    pub offset_known: bool,
+    /// Append time by the cluster's clock, in milliseconds since 1970.
+    #[prost(int64, tag = "6")]
+    pub append_time_ms: i64,
+    #[prost(uint64, tag = "7")]
+    pub log_start_offset: u64,
+    /// Whether the batch is a retry of one already stored. `base_offset` is then the original offset.
+    #[prost(bool, tag = "8")]
+    pub duplicate: bool,
+    #[prost(enumeration = "crate::v1::Durability", tag = "9")]
+    pub durability: i32,
+    /// With error code 106: the `base_sequence` that the partition expects next.
+    #[prost(uint32, optional, tag = "10")]
+    pub expected_sequence: ::core::option::Option<u32>,
+    /// For `records_by_key`: the indexes of the records in this batch, in ascending order.
+    #[prost(uint32, repeated, tag = "11")]
+    pub record_indexes: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProduceResponse {
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    /// In the order of the request's partitions. `records_by_key` have one result for each partition
+    /// that they go to, in ascending order.
+    #[prost(message, repeated, tag = "2")]
+    pub results: ::prost::alloc::vec::Vec<ProduceResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchRequest {
     /// 1 to 1,024 partitions.
     #[prost(message, repeated, tag = "1")]
@@ -836,26 +922,25 @@ pub mod log_server {
             tonic::Status,
         >> + std::marker::Send;
         /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
-        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
+        /// result. Each result is for one batch, which is stored atomically.
         fn produce(
             &self,
-            request: tonic::Request<crate::v1::ProduceRequest>,
-        ) -> impl Future<Output = std::result::Result<
-            tonic::Response<crate::v1::ProduceResponse>,
-            tonic::Status,
-        >> + std::marker::Send;
+            request: tonic::Request<super::ProduceRequest>,
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the ProduceStream method.
         type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<crate::v1::ProduceResponse, tonic::Status>,
+                Item = std::result::Result<super::ProduceResponse, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
         /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
+        /// are appended in that order. The node stops reading while 1,024 requests are in flight. An
+        /// idempotent producer should have at most five batches per partition in flight; see
+        /// `ProducerSequence`.
         fn produce_stream(
             &self,
-            request: tonic::Request<tonic::Streaming<crate::v1::ProduceRequest>>,
+            request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
         ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::ProduceStreamStream>,
             tonic::Status,
@@ -1048,7 +1133,7 @@ pub mod log_server {
                     })
                 }
                 "/kontiki.v1.Log/Produce" => {
-                    server.serve(req, decode::<crate::v1::ProduceRequest>, |inner, request| {
+                    server.serve(req, decode::<super::ProduceRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Log>::produce(&inner, typed_request(request));
                             erased_response(call.await)
@@ -1058,11 +1143,9 @@ pub mod log_server {
                 "/kontiki.v1.Log/ProduceStream" => {
                     #[allow(non_camel_case_types)]
                     struct ProduceStreamSvc<T: Log>(pub Arc<T>);
-                    impl<
-                        T: Log,
-                    > tonic::server::StreamingService<crate::v1::ProduceRequest>
+                    impl<T: Log> tonic::server::StreamingService<super::ProduceRequest>
                     for ProduceStreamSvc<T> {
-                        type Response = crate::v1::ProduceResponse;
+                        type Response = super::ProduceResponse;
                         type ResponseStream = T::ProduceStreamStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,
@@ -1071,7 +1154,7 @@ pub mod log_server {
                         fn call(
                             &mut self,
                             request: tonic::Request<
-                                tonic::Streaming<crate::v1::ProduceRequest>,
+                                tonic::Streaming<super::ProduceRequest>,
                             >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
@@ -1983,7 +2066,8 @@ pub struct ReceiveRequest {
     /// Lease duration, 1 ms to 7 days; 0 means the queue's `lease_ms`.
     #[prost(uint64, tag = "3")]
     pub lease_ms: u64,
-    /// Time to wait for the first message, at most 60,000.
+    /// Time to wait for the first message, at most 60,000. The wait ends shortly before an earlier
+    /// gRPC deadline.
     #[prost(uint32, tag = "4")]
     pub wait_ms: u32,
     /// Consumer id, at most 128 bytes. Required if the queue is exclusive or has a single active
@@ -2017,7 +2101,8 @@ pub struct StreamingReceiveRequest {
     #[prost(uint64, tag = "2")]
     pub lease_ms: u64,
     /// Allows the server to send this many more messages. Outstanding credit is limited to 10,000. A
-    /// stream also holds at most 10,000 unexpired leases that it has not settled.
+    /// stream also holds at most 10,000 leases. Those that end elsewhere, such as in a unit of work,
+    /// stop counting within about a second (below feature level 11, only when they would expire).
     #[prost(uint32, tag = "3")]
     pub credit: u32,
     /// Messages of this stream to settle. Every settlement gets a result; an invalid one does not end
@@ -2188,7 +2273,9 @@ pub mod queue_server {
         ) -> impl Future<Output = std::result::Result<tonic::Response<Self::SendStreamStream>, tonic::Status>> + std::marker::Send;
         /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
         /// except with UNKNOWN: the response may have been lost, and its messages are then redelivered
-        /// only after their leases expire.
+        /// only after their leases expire. The same is true after a lost connection, so prefer
+        /// `ReceiveAttempt`. Each waiting call is one of the 4,096 that a connection can have at a time
+        /// (the node's `grpc.streams_max`).
         fn receive(
             &self,
             request: tonic::Request<super::ReceiveRequest>,
@@ -2218,7 +2305,8 @@ pub mod queue_server {
         /// Streams messages. The client grants credit (a number of messages) and settles messages on the
         /// same stream. When the stream ends, unsettled messages are released immediately. They count as
         /// failed if the client closed the stream, disconnected or sent an invalid request, but not if the
-        /// node stops or cannot continue.
+        /// node stops or cannot continue. Leases from `ReceiveAttempt` outlast a connection and a node,
+        /// which suits long jobs better.
         fn streaming_receive(
             &self,
             request: tonic::Request<tonic::Streaming<super::StreamingReceiveRequest>>,
@@ -5117,6 +5205,203 @@ pub mod tracking_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Writes that take effect together or not at all.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Unit {
+    /// The writes, at most 32 MiB in total; each copy of a published message counts. Outputs to the
+    /// same partition or queue are stored in this order. An error names the write that caused it.
+    #[prost(message, repeated, tag = "1")]
+    pub writes: ::prost::alloc::vec::Vec<UnitWrite>,
+    /// If set, a later unit with the same key writes nothing.
+    #[prost(message, optional, tag = "2")]
+    pub key: ::core::option::Option<crate::v1::IdempotencyKey>,
+    /// Time within which the unit must be committed or prepared, or else it is aborted; 0 means
+    /// 10,000. At most the node's `broker.transactions.timeout_ms_max`, by default 900,000.
+    #[prost(uint32, tag = "3")]
+    pub timeout_ms: u32,
+}
+/// One write of a unit of work. It needs the same permission as the call that it corresponds to.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UnitWrite {
+    #[prost(oneof = "unit_write::Write", tags = "1, 2, 3, 4, 5, 6")]
+    pub write: ::core::option::Option<unit_write::Write>,
+}
+/// Nested message and enum types in `UnitWrite`.
+pub mod unit_write {
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Send {
+        /// Queue name.
+        #[prost(string, tag = "1")]
+        pub queue: ::prost::alloc::string::String,
+        /// 1 to 1,000 messages.
+        #[prost(message, repeated, tag = "2")]
+        pub messages: ::prost::alloc::vec::Vec<crate::v1::OutgoingMessage>,
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Publish {
+        /// Exchange name. Empty: the default exchange.
+        #[prost(string, tag = "1")]
+        pub exchange: ::prost::alloc::string::String,
+        /// 1 to 1,000 messages. An unroutable message that is `mandatory` fails the unit.
+        #[prost(message, repeated, tag = "2")]
+        pub messages: ::prost::alloc::vec::Vec<crate::v1::Publication>,
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Settle {
+        /// Name of the queue that the messages were received from.
+        #[prost(string, tag = "1")]
+        pub queue: ::prost::alloc::string::String,
+        /// 1 to 1,000 settlements. `extend` and `unattempted` are not allowed, and `even_if_ended` is
+        /// ignored.
+        #[prost(message, repeated, tag = "2")]
+        pub settlements: ::prost::alloc::vec::Vec<crate::v1::Settlement>,
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Offsets {
+        /// Group name.
+        #[prost(string, tag = "1")]
+        pub group: ::prost::alloc::string::String,
+        /// The member that commits. The unit fails unless the member has owned each partition since its
+        /// `epoch`. Required if the group has members.
+        #[prost(message, optional, tag = "2")]
+        pub member: ::core::option::Option<Member>,
+        /// 1 to 10,000 offsets.
+        #[prost(message, repeated, tag = "3")]
+        pub offsets: ::prost::alloc::vec::Vec<Offset>,
+    }
+    /// A member of a consumer group.
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Member {
+        /// The member id, from `JoinGroupResponse.Assignment`.
+        #[prost(string, tag = "1")]
+        pub member_id: ::prost::alloc::string::String,
+        /// The epoch of the assignment under which the records were read.
+        #[prost(int32, tag = "2")]
+        pub epoch: i32,
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Offset {
+        /// The partition and its new offset.
+        #[prost(message, optional, tag = "1")]
+        pub offset: ::core::option::Option<crate::v1::GroupOffset>,
+        /// A condition on the group's committed offset. If it does not hold, the unit fails with
+        /// CONFLICT (code 305). Absent: the offset is committed unconditionally.
+        #[prost(oneof = "offset::Expected", tags = "2, 3")]
+        pub expected: ::core::option::Option<offset::Expected>,
+    }
+    /// Nested message and enum types in `Offset`.
+    pub mod offset {
+        /// A condition on the group's committed offset. If it does not hold, the unit fails with
+        /// CONFLICT (code 305). Absent: the offset is committed unconditionally.
+        #[non_exhaustive]
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+        pub enum Expected {
+            /// The committed offset must be this one.
+            #[prost(uint64, tag = "2")]
+            ExpectedOffset(u64),
+            /// The group must have no committed offset in the partition. Must be true.
+            #[prost(bool, tag = "3")]
+            ExpectedNone(bool),
+        }
+    }
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Write {
+        /// Appends records to a partition, as one batch. They must not name a producer. In the numbers
+        /// of writes in error messages, `records_by_key` count once for each partition that they go to.
+        #[prost(message, tag = "1")]
+        Produce(super::PartitionRecords),
+        /// Sends messages to a queue. Delays, expiry and deduplication start at the commit.
+        #[prost(message, tag = "2")]
+        Send(Send),
+        /// Publishes messages to an exchange. They are routed when the request arrives.
+        #[prost(message, tag = "3")]
+        Publish(Publish),
+        /// Settles leased messages. The unit fails with CONFLICT (code 304) if a lease has ended.
+        #[prost(message, tag = "4")]
+        Settle(Settle),
+        /// Commits offsets of a consumer group.
+        #[prost(message, tag = "5")]
+        Offsets(Offsets),
+        /// Appends events. A unit can have one append, and cannot be prepared then. The unit fails with
+        /// CONFLICT (code 1130) if a condition does not hold, and is a duplicate if the events are stored
+        /// already.
+        #[prost(message, tag = "6")]
+        Append(crate::v1::AppendRequest),
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitUnitRequest {
+    /// The unit to commit.
+    #[prost(message, optional, tag = "1")]
+    pub unit: ::core::option::Option<Unit>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitUnitResponse {
+    /// Transaction id: 32 hexadecimal digits. For a duplicate, the id of the unit that committed the
+    /// key.
+    #[prost(string, tag = "1")]
+    pub transaction_id: ::prost::alloc::string::String,
+    /// Set if an earlier unit committed the same key, to the result that it stored. This unit has then
+    /// written nothing, and has not settled its messages or committed its offsets. Set and empty if
+    /// the unit's events were stored already.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub duplicate: ::core::option::Option<::prost::bytes::Bytes>,
+    /// One for each write, in order. Empty for a duplicate, and if the results would exceed the size
+    /// limit of a response (4 MiB).
+    #[prost(message, repeated, tag = "3")]
+    pub results: ::prost::alloc::vec::Vec<UnitWriteResult>,
+}
+/// The result of one write of a committed unit.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UnitWriteResult {
+    /// For `records_by_key`: the topic, partition, offset and record indexes of each batch.
+    #[prost(message, repeated, tag = "5")]
+    pub partitions: ::prost::alloc::vec::Vec<ProduceResult>,
+    /// Absent for settlements, offsets and `records_by_key`, and if the write's target was deleted
+    /// during the commit.
+    #[prost(oneof = "unit_write_result::Result", tags = "1, 2, 3, 4")]
+    pub result: ::core::option::Option<unit_write_result::Result>,
+}
+/// Nested message and enum types in `UnitWriteResult`.
+pub mod unit_write_result {
+    /// Absent for settlements, offsets and `records_by_key`, and if the write's target was deleted
+    /// during the commit.
+    #[non_exhaustive]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Result {
+        /// For `produce`: the offset of the first record. The others follow consecutively.
+        #[prost(uint64, tag = "1")]
+        BaseOffset(u64),
+        /// For `send`: the message ids.
+        #[prost(message, tag = "2")]
+        Sent(crate::v1::SendResponse),
+        /// For `publish`: the copies of each message. No result has an error.
+        #[prost(message, tag = "3")]
+        Published(crate::v1::PublishResponse),
+        /// For `append`: the position and revisions.
+        #[prost(message, tag = "4")]
+        Appended(crate::v1::AppendResponse),
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PrepareUnitRequest {
+    /// The unit to prepare. It must have a key.
+    #[prost(message, optional, tag = "1")]
+    pub unit: ::core::option::Option<Unit>,
+}
 /// Generated server implementations.
 pub mod transactions_server {
     #![allow(
@@ -5135,9 +5420,9 @@ pub mod transactions_server {
         /// idempotency key, a settlement, or an offset with an expected value.
         fn commit(
             &self,
-            request: tonic::Request<crate::v1::CommitUnitRequest>,
+            request: tonic::Request<super::CommitUnitRequest>,
         ) -> impl Future<Output = std::result::Result<
-            tonic::Response<crate::v1::CommitUnitResponse>,
+            tonic::Response<super::CommitUnitResponse>,
             tonic::Status,
         >> + std::marker::Send;
         /// Validates and stores a unit of work without making it visible: the first phase of a two-phase
@@ -5146,7 +5431,7 @@ pub mod transactions_server {
         /// unit with `Describe` by key.
         fn prepare(
             &self,
-            request: tonic::Request<crate::v1::PrepareUnitRequest>,
+            request: tonic::Request<super::PrepareUnitRequest>,
         ) -> impl Future<Output = std::result::Result<
             tonic::Response<crate::v1::PrepareUnitResponse>,
             tonic::Status,
@@ -5280,7 +5565,7 @@ pub mod transactions_server {
             };
             match req.uri().path() {
                 "/kontiki.v1.Transactions/Commit" => {
-                    server.serve(req, decode::<crate::v1::CommitUnitRequest>, |inner, request| {
+                    server.serve(req, decode::<super::CommitUnitRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Transactions>::commit(&inner, typed_request(request));
                             erased_response(call.await)
@@ -5288,7 +5573,7 @@ pub mod transactions_server {
                     })
                 }
                 "/kontiki.v1.Transactions/Prepare" => {
-                    server.serve(req, decode::<crate::v1::PrepareUnitRequest>, |inner, request| {
+                    server.serve(req, decode::<super::PrepareUnitRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Transactions>::prepare(&inner, typed_request(request));
                             erased_response(call.await)
@@ -6992,7 +7277,7 @@ pub mod log_client {
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
-        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
+        /// result. Each result is for one batch, which is stored atomically.
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ProduceRequest>,
@@ -7005,7 +7290,9 @@ pub mod log_client {
         }
         /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
+        /// are appended in that order. The node stops reading while 1,024 requests are in flight. An
+        /// idempotent producer should have at most five batches per partition in flight; see
+        /// `ProducerSequence`.
         pub async fn produce_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -7584,7 +7871,9 @@ pub mod queue_client {
         }
         /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
         /// except with UNKNOWN: the response may have been lost, and its messages are then redelivered
-        /// only after their leases expire.
+        /// only after their leases expire. The same is true after a lost connection, so prefer
+        /// `ReceiveAttempt`. Each waiting call is one of the 4,096 that a connection can have at a time
+        /// (the node's `grpc.streams_max`).
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ReceiveRequest>,
@@ -7611,7 +7900,8 @@ pub mod queue_client {
         /// Streams messages. The client grants credit (a number of messages) and settles messages on the
         /// same stream. When the stream ends, unsettled messages are released immediately. They count as
         /// failed if the client closed the stream, disconnected or sent an invalid request, but not if the
-        /// node stops or cannot continue.
+        /// node stops or cannot continue. Leases from `ReceiveAttempt` outlast a connection and a node,
+        /// which suits long jobs better.
         pub async fn streaming_receive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -8379,6 +8669,188 @@ pub mod topics_client {
             Method::new("/kontiki.v1.Topics/DeleteTopic");
         pub const add_partitions: Method<crate::latest::AddPartitionsRequest, crate::latest::AddPartitionsResponse> =
             Method::new("/kontiki.v1.Topics/AddPartitions");
+    }
+}
+/// Generated client implementations.
+pub mod transactions_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
+    ///
+    /// A unit of work is a list of writes that take effect together or not at all. Its outputs are
+    /// records, messages and events; its inputs are settlements and group offsets. No write is visible
+    /// before the commit. Outputs become visible before inputs, and different shards a moment apart.
+    ///
+    /// A unit never waits for another. If an unfinished transaction holds one of its leases, offsets or
+    /// its key, it fails with UNAVAILABLE (code 303) and can be retried.
+    #[derive(Debug, Clone)]
+    pub struct TransactionsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> TransactionsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> TransactionsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            TransactionsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Commits a unit of work, and returns when all its writes are visible. After any error except
+        /// UNKNOWN, no write is or will be visible. After UNKNOWN, a retry is safe if the unit has an
+        /// idempotency key, a settlement, or an offset with an expected value.
+        pub async fn commit(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::CommitUnitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CommitUnitResponse>,
+            tonic::Status,
+        > {
+            let request = methods::commit.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Validates and stores a unit of work without making it visible: the first phase of a two-phase
+        /// commit. The unit must have an idempotency key. A prepared unit can always be committed. It
+        /// never expires, and holds its leases, offsets and key until `Decide`. After UNKNOWN, find the
+        /// unit with `Describe` by key.
+        pub async fn prepare(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::PrepareUnitRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::PrepareUnitResponse>,
+            tonic::Status,
+        > {
+            let request = methods::prepare.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Commits a prepared unit of work, or aborts any undecided transaction. Returns when the decision
+        /// has taken effect on all shards. Repeating a decision succeeds; the opposite one fails with
+        /// CONFLICT (code 301).
+        pub async fn decide(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::DecideTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DecideTransactionResponse>,
+            tonic::Status,
+        > {
+            let request = methods::decide.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Describes a transaction or an idempotency key.
+        pub async fn describe(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::DescribeTransactionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DescribeTransactionResponse>,
+            tonic::Status,
+        > {
+            let request = methods::describe.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Lists unfinished transactions in id order, with pagination.
+        pub async fn list(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::ListTransactionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListTransactionsResponse>,
+            tonic::Status,
+        > {
+            let request = methods::list.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Returns committed offsets of a consumer group, and whether an unfinished transaction may still
+        /// change them. Use it to find the position to resume from after a unit has failed.
+        pub async fn fetch_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::FetchStableOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::FetchStableOffsetsResponse>,
+            tonic::Status,
+        > {
+            let request = methods::fetch_offsets.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const commit: Method<crate::latest::CommitUnitRequest, crate::latest::CommitUnitResponse> =
+            Method::new("/kontiki.v1.Transactions/Commit");
+        pub const prepare: Method<crate::latest::PrepareUnitRequest, crate::latest::PrepareUnitResponse> =
+            Method::new("/kontiki.v1.Transactions/Prepare");
+        pub const decide: Method<crate::latest::DecideTransactionRequest, crate::latest::DecideTransactionResponse> =
+            Method::new("/kontiki.v1.Transactions/Decide");
+        pub const describe: Method<crate::latest::DescribeTransactionRequest, crate::latest::DescribeTransactionResponse> =
+            Method::new("/kontiki.v1.Transactions/Describe");
+        pub const list: Method<crate::latest::ListTransactionsRequest, crate::latest::ListTransactionsResponse> =
+            Method::new("/kontiki.v1.Transactions/List");
+        pub const fetch_offsets: Method<crate::latest::FetchStableOffsetsRequest, crate::latest::FetchStableOffsetsResponse> =
+            Method::new("/kontiki.v1.Transactions/FetchOffsets");
     }
 }
 /// Generated client implementations.

@@ -1050,7 +1050,8 @@ pub struct LeaderHint {
     pub address: ::prost::alloc::string::String,
 }
 /// An error, either inside a response or in the details of a gRPC status (as the only `Any` of the
-/// google.rpc.Status in the trailer `grpc-status-details-bin`).
+/// google.rpc.Status in the trailer `grpc-status-details-bin`). A call whose items fail individually
+/// has the status OK, so a retry policy does not see their errors: check every result.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Error {
     #[prost(enumeration = "ErrorKind", tag = "1")]
@@ -1085,6 +1086,10 @@ pub struct Error {
 /// UNKNOWN      DEADLINE_EXCEEDED   the request may or may not have been applied; only an
 /// idempotent producer can safely retry
 /// INTERNAL     INTERNAL            an internal error on the node; no incorrect data was stored
+///
+/// gRPC libraries and proxies also report a lost connection as UNAVAILABLE, and that request may
+/// have been applied. So retry a write only if it has an id. service_config.json in this directory
+/// retries the methods that are always safe, and service_config_with_ids.json adds those writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorKind {
@@ -1153,8 +1158,7 @@ pub struct Header {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Record {
-    /// Absent means null. The client chooses the partition, and sends records with the same key to the
-    /// same partition.
+    /// Absent means null. The key selects the partition only in `PartitionRecords.records_by_key`.
     #[prost(bytes = "bytes", optional, tag = "1")]
     pub key: ::core::option::Option<::prost::bytes::Bytes>,
     /// Absent means null (a tombstone for compacted topics).
@@ -1171,6 +1175,21 @@ pub struct Record {
     pub offset: u64,
 }
 /// Identifies a batch of an idempotent producer, so that a retry is stored once.
+///
+/// A partition remembers the sequences of a producer's last five batches, but not their contents. A
+/// batch with the sequence and record count of one of them succeeds as a `duplicate` and is not
+/// stored, so never use a sequence for other records. Any other unexpected sequence fails with
+/// CONFLICT:
+///
+/// code 106, above `expected_sequence`   An earlier batch is missing. Resend from that sequence.
+/// code 106, below `expected_sequence`   If this is a retry, the batch is stored, but its offset
+/// is no longer known. A new epoch would store it again.
+/// code 107                              The first batch is missing, or the partition has evicted
+/// the producer (producer_expiry_ms, producers_max). Call
+/// `InitProducer`, and continue at sequence 0. An earlier
+/// attempt with an unknown outcome may have been stored.
+///
+/// `Transactions.Commit` with an idempotency key is a simpler way to store records once.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProducerSequence {
     /// The producer id returned by InitProducer.
@@ -1231,7 +1250,7 @@ pub struct ProduceRequest {
     pub timeout_ms: u32,
     #[prost(enumeration = "Routing", tag = "4")]
     pub routing: i32,
-    /// 1 to 1,024 partitions.
+    /// 1 to 1,024 partitions. `records_by_key` count once for each partition that they go to.
     #[prost(message, repeated, tag = "5")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionRecords>,
 }
@@ -1264,7 +1283,8 @@ pub struct ProduceResult {
 pub struct ProduceResponse {
     #[prost(uint64, tag = "1")]
     pub correlation_id: u64,
-    /// In the order of the request's partitions.
+    /// In the order of the request's partitions. `records_by_key` have one result for each partition
+    /// that they go to, in ascending order.
     #[prost(message, repeated, tag = "2")]
     pub results: ::prost::alloc::vec::Vec<ProduceResult>,
 }
@@ -1275,7 +1295,8 @@ pub struct FetchPartition {
     #[prost(uint32, tag = "2")]
     pub partition: u32,
     /// First offset to fetch. An offset below the log start or above the high watermark fails with
-    /// NOT_FOUND, with the valid range in the error message.
+    /// NOT_FOUND (code 1012). The result then has `log_start_offset`, unless the partition's leader
+    /// runs an older release.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
     /// Maximum bytes from this partition; 0 means 1 MiB. At least one batch is always returned.
@@ -1931,7 +1952,7 @@ pub mod log_client {
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
-        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
+        /// result. Each result is for one batch, which is stored atomically.
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<super::ProduceRequest>,
@@ -1944,7 +1965,9 @@ pub mod log_client {
         }
         /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
+        /// are appended in that order. The node stops reading while 1,024 requests are in flight. An
+        /// idempotent producer should have at most five batches per partition in flight; see
+        /// `ProducerSequence`.
         pub async fn produce_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ProduceRequest>,
@@ -2093,7 +2116,7 @@ pub mod log_server {
             tonic::Status,
         >;
         /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
-        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
+        /// result. Each result is for one batch, which is stored atomically.
         async fn produce(
             &self,
             request: tonic::Request<super::ProduceRequest>,
@@ -2106,7 +2129,9 @@ pub mod log_server {
             + 'static;
         /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
-        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
+        /// are appended in that order. The node stops reading while 1,024 requests are in flight. An
+        /// idempotent producer should have at most five batches per partition in flight; see
+        /// `ProducerSequence`.
         async fn produce_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
@@ -4674,7 +4699,8 @@ pub struct ReceiveRequest {
     /// Lease duration, 1 ms to 7 days; 0 means the queue's `lease_ms`.
     #[prost(uint64, tag = "3")]
     pub lease_ms: u64,
-    /// Time to wait for the first message, at most 60,000.
+    /// Time to wait for the first message, at most 60,000. The wait ends shortly before an earlier
+    /// gRPC deadline.
     #[prost(uint32, tag = "4")]
     pub wait_ms: u32,
     /// Consumer id, at most 128 bytes. Required if the queue is exclusive or has a single active
@@ -4743,7 +4769,8 @@ pub struct StreamingReceiveRequest {
     #[prost(uint64, tag = "2")]
     pub lease_ms: u64,
     /// Allows the server to send this many more messages. Outstanding credit is limited to 10,000. A
-    /// stream also holds at most 10,000 unexpired leases that it has not settled.
+    /// stream also holds at most 10,000 leases. Those that end elsewhere, such as in a unit of work,
+    /// stop counting within about a second (below feature level 11, only when they would expire).
     #[prost(uint32, tag = "3")]
     pub credit: u32,
     /// Messages of this stream to settle. Every settlement gets a result; an invalid one does not end
@@ -5439,7 +5466,9 @@ pub mod queue_client {
         }
         /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
         /// except with UNKNOWN: the response may have been lost, and its messages are then redelivered
-        /// only after their leases expire.
+        /// only after their leases expire. The same is true after a lost connection, so prefer
+        /// `ReceiveAttempt`. Each waiting call is one of the 4,096 that a connection can have at a time
+        /// (the node's `grpc.streams_max`).
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoRequest<super::ReceiveRequest>,
@@ -5466,7 +5495,8 @@ pub mod queue_client {
         /// Streams messages. The client grants credit (a number of messages) and settles messages on the
         /// same stream. When the stream ends, unsettled messages are released immediately. They count as
         /// failed if the client closed the stream, disconnected or sent an invalid request, but not if the
-        /// node stops or cannot continue.
+        /// node stops or cannot continue. Leases from `ReceiveAttempt` outlast a connection and a node,
+        /// which suits long jobs better.
         pub async fn streaming_receive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -5714,7 +5744,9 @@ pub mod queue_server {
         ) -> std::result::Result<tonic::Response<Self::SendStreamStream>, tonic::Status>;
         /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
         /// except with UNKNOWN: the response may have been lost, and its messages are then redelivered
-        /// only after their leases expire.
+        /// only after their leases expire. The same is true after a lost connection, so prefer
+        /// `ReceiveAttempt`. Each waiting call is one of the 4,096 that a connection can have at a time
+        /// (the node's `grpc.streams_max`).
         async fn receive(
             &self,
             request: tonic::Request<super::ReceiveRequest>,
@@ -5738,7 +5770,8 @@ pub mod queue_server {
         /// Streams messages. The client grants credit (a number of messages) and settles messages on the
         /// same stream. When the stream ends, unsettled messages are released immediately. They count as
         /// failed if the client closed the stream, disconnected or sent an invalid request, but not if the
-        /// node stops or cannot continue.
+        /// node stops or cannot continue. Leases from `ReceiveAttempt` outlast a connection and a node,
+        /// which suits long jobs better.
         async fn streaming_receive(
             &self,
             request: tonic::Request<tonic::Streaming<super::StreamingReceiveRequest>>,
@@ -8358,7 +8391,8 @@ pub struct GroupOffset {
     #[prost(string, tag = "4")]
     pub metadata: ::prost::alloc::string::String,
 }
-/// The fields of a request are processed in the order listed. An empty request is a heartbeat.
+/// The fields of a request are processed in the order listed. An empty request is a heartbeat. In
+/// the first message, a commit is answered after the assignment.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinGroupRequest {
     /// The group to join and the member's settings. Set in the first message of the stream only.
@@ -11834,7 +11868,8 @@ pub mod unit_write {
     #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Write {
-        /// Appends records to a partition, as one batch. They must not name a producer.
+        /// Appends records to a partition, as one batch. They must not name a producer. In the numbers
+        /// of writes in error messages, `records_by_key` count once for each partition that they go to.
         #[prost(message, tag = "1")]
         Produce(super::PartitionRecords),
         /// Sends messages to a queue. Delays, expiry and deduplication start at the commit.
@@ -11903,13 +11938,18 @@ pub struct CommitUnitResponse {
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UnitWriteResult {
-    /// Absent for settlements and offsets, and if the write's target was deleted during the commit.
+    /// For `records_by_key`: the topic, partition, offset and record indexes of each batch.
+    #[prost(message, repeated, tag = "5")]
+    pub partitions: ::prost::alloc::vec::Vec<ProduceResult>,
+    /// Absent for settlements, offsets and `records_by_key`, and if the write's target was deleted
+    /// during the commit.
     #[prost(oneof = "unit_write_result::Result", tags = "1, 2, 3, 4")]
     pub result: ::core::option::Option<unit_write_result::Result>,
 }
 /// Nested message and enum types in `UnitWriteResult`.
 pub mod unit_write_result {
-    /// Absent for settlements and offsets, and if the write's target was deleted during the commit.
+    /// Absent for settlements, offsets and `records_by_key`, and if the write's target was deleted
+    /// during the commit.
     #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Result {
