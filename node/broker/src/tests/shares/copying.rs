@@ -62,6 +62,17 @@ async fn copies_beyond_the_limit_are_delivered_before_further_ones_are_made() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_queue_that_is_shorter_than_a_lock_window_still_gets_copies() {
+    let node = node().await;
+    let member = prepare(&node, 1).await;
+    accept(&member, 0..1).await;
+    let set = [("length_max".to_owned(), "5".to_owned())].into();
+    node.session.alter_queue(&queues(&node).waiting, set, Vec::new(), false).await.unwrap();
+    node.produce("orders", 0, vec![record(b"x"); 20]).await.unwrap();
+    accept(&member, 1..21).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn before_an_upgrade_is_finished_any_consumer_of_the_queue_is_demand() {
     let features =
         FeatureRange { newest: FeatureLevel::SHARE_GROUPS, ..FeatureRange::THIS_RELEASE };

@@ -97,9 +97,12 @@ impl Feeds {
         let window = u64::from(settings.in_flight_max).max(1);
         let length_max = u64::try_from(settings.length_max).unwrap_or(u64::MAX);
         let length = counts.available + counts.leased + counts.scheduled;
-        let free = (WINDOWS * window).min(length_max).saturating_sub(length);
-        // A small unit of work takes as many commits as a full one.
-        Ok((free - free % window.min(MESSAGES_MAX as u64)) as usize)
+        let limit = (WINDOWS * window).min(length_max);
+        let free = limit.saturating_sub(length);
+        // A small unit of work takes as many commits as a full one. But a step must fit into a
+        // queue whose `length_max` was lowered, or nothing would ever be copied.
+        let step = (limit / WINDOWS).clamp(1, MESSAGES_MAX as u64);
+        Ok((free - free % step) as usize)
     }
 }
 
