@@ -389,10 +389,15 @@ impl Worker<'_> {
             it.deliveries >= max && std::mem::replace(&mut is_held, true)
         });
         let Some(kept) = surplus else { return };
-        let receipts = messages.drain(kept..).map(|it| it.receipt).collect();
-        let request = settler::release(self.queue.to_owned(), receipts, None);
-        // After a failure, the messages return when their leases expire.
-        let _ = self.client.admin().release(request).await;
+        let receipts: Vec<String> = messages.drain(kept..).map(|it| it.receipt).collect();
+        let request = settler::release(self.queue.to_owned(), receipts.clone(), None);
+        let has_failed = self.client.admin().release(request).await.is_err();
+        if has_failed {
+            // Otherwise, the settler would extend their leases for as long as the worker runs.
+            for receipt in receipts {
+                let _ = self.verdicts.send(Settlement::unprocessed(receipt)).await;
+            }
+        }
         self.last.paused_at = Some(self.tasks.len() + kept.min(1));
     }
 }
