@@ -94,7 +94,9 @@ async fn request_quota_throttles_only_its_user() {
     assert!(started.elapsed() >= Duration::from_secs(2), "{:?}", started.elapsed());
     let metrics =
         http::get(cluster.nodes[0].spec.http, "/metrics").await.expect("the node responds").1;
-    let throttled = metrics.lines().find(|line| line.contains("outcome=\"throttled\""));
+    // Other request types have this series too, with the value 0.
+    let mut counted = metrics.lines().filter(|line| !line.ends_with(" 0"));
+    let throttled = counted.find(|line| line.contains("outcome=\"throttled\""));
     assert!(throttled.is_some_and(|line| line.contains("who_am_i")), "{throttled:?}");
 }
 
