@@ -295,8 +295,10 @@ impl Session {
             return match resolve(&self.services.node, &mut name) {
                 Some(kind) => require(need, (kind, &*name)),
                 // The destination does not exist yet. It may later be created as a queue or as a
-                // stream, so check both.
+                // stream, so check both. The name of that stream's topic depends on which other
+                // topics exist by then.
                 None => require(need, (Kind::Queue, &*name))
+                    .and_then(|()| require(Requirement::NotDenied, (Kind::Topic, &*name)))
                     .and_then(|()| require(Requirement::NotDenied, (Kind::Topic, &*topic))),
             };
         }

@@ -112,8 +112,10 @@ async fn a_deny_rule_without_effect_is_rejected() {
 async fn dead_letters_need_write_to_their_destination() {
     let node = node().await;
     let rules = ["allow all any *", "deny write queue ledger", "deny write exchange money"];
-    let ann = ann(&node, &[&rules[..], &["deny write topic events"]].concat()).await;
-    let cases: [(&[(&str, &str)], bool); 9] = [
+    let topics = ["deny write topic events", "deny write topic eu_west"];
+    node.create("eu.west", 1, Overrides::default()).await;
+    let ann = ann(&node, &[&rules[..], &topics[..]].concat()).await;
+    let cases: [(&[(&str, &str)], bool); 10] = [
         (&[("dead_letter", "own")], true),
         (&[("dead_letter", "ledger")], false),
         (&[(EXCHANGE, "own")], true),
@@ -121,6 +123,8 @@ async fn dead_letters_need_write_to_their_destination() {
         (&[(EXCHANGE, DEFAULT), (KEY, "own")], true),
         (&[(EXCHANGE, DEFAULT), (KEY, "ledger")], false),
         (&[(EXCHANGE, DEFAULT), (KEY, "events")], false),
+        // A topic can have this name once `eu.west` is deleted.
+        (&[(EXCHANGE, DEFAULT), (KEY, "eu_west")], false),
         (&[(EXCHANGE, DEFAULT)], false),
         (&[(EXCHANGE, "vhost:shop:")], true),
     ];
