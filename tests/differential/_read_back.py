@@ -3,7 +3,8 @@
 Declarative tools such as Terraform compare the two, including empty values, order and types.
 
 The scenarios avoid the differences that the manual lists: `durable` is true if it is omitted, a
-queue's `type` is obeyed, and Kontiki accepts some requests that RabbitMQ refuses.
+queue's `type` is obeyed, a virtual host keeps omitted fields, and Kontiki accepts some requests
+that RabbitMQ refuses.
 """
 
 import json
@@ -211,7 +212,9 @@ def written_virtual_hosts_read_back(session: Session) -> Observations:
         path = f"vhosts/{session.host}-{name}"
         yield name, put(session, path, body, fields)
         session.api("PUT", path, bodies["text"])
-        yield f"{name} as a change", put(session, path, body, fields)
+        change = {"description": "", **body, "tags": body.get("tags") or []}
+        change["default_queue_type"] = "classic"
+        yield f"{name} as a change", put(session, path, change, fields)
         yield f"{name} delete", delete(session, path)
     own = f"vhosts/{session.host}"
     for method in "POST", "DELETE":

@@ -55,13 +55,17 @@ pub(crate) fn definition(host: &VirtualHost) -> Value {
     merged(json!({ "name": host.name(), "metadata": metadata }), all)
 }
 
-/// Returns a virtual host's metadata after an update. As in RabbitMQ, fields that the request omits
-/// are reset, except for the flags.
+/// Returns a virtual host's metadata after an update. Fields that the request omits keep their
+/// values: RabbitMQ resets them, but programs written for earlier releases rely on this.
 pub(crate) fn metadata(before: Option<&Parameter>, body: &Value) -> Result<Value> {
     let body = &merged(body.clone(), body["metadata"].clone());
-    let mut metadata = merged(before.map_or_else(defaults, parameters::document), defaults());
-    metadata["description"] = fields::text_or(body, "description", "")?.into();
-    metadata["tags"] = fields::tags(body)?.into();
+    let mut metadata = merged(defaults(), before.map_or_else(defaults, parameters::document));
+    if !body["description"].is_null() {
+        metadata["description"] = fields::text(body, "description")?.into();
+    }
+    if !body["tags"].is_null() {
+        metadata["tags"] = fields::tags(body)?.into();
+    }
     for name in [PROTECTED, TRACING] {
         if !body[name].is_null() {
             metadata[name] = fields::flag(body, name, false)?.into();

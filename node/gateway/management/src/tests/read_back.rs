@@ -34,6 +34,8 @@ async fn empty_values_mean_defaults_and_lists_keep_their_order() {
     write(&node, "POST vhosts/shop/deletion/protection", json!({})).await;
     assert_eq!(read(&node, path).await, all);
     write(&node, "PUT vhosts/shop", json!({})).await;
+    assert_eq!(read(&node, path).await, all);
+    write(&node, "PUT vhosts/shop", blank.clone()).await;
     assert_eq!(read(&node, path).await, blank);
     assert_eq!(node.call(ROOT, "DELETE vhosts/shop", "").await.0, 412);
 }
