@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::Groups;
-use crate::coordinator::{Coordinator, Limits};
+use crate::coordinator::{Coordinator, GroupKind, Limits};
 use crate::offsets::{Lag, Position};
 use crate::recent::used_ms;
 
@@ -172,8 +172,8 @@ async fn collect_shard<'a>(
         let mut named = groups.with_topic_names(committed);
         // Normally, lag covers only partitions with a committed offset: in the others, the group
         // may have skipped old records on purpose. If it has no commits at all or no members, count
-        // the uncommitted partitions too.
-        if named.is_empty() || !has_members {
+        // the uncommitted partitions too. A share group never commits, and its queues have its lag.
+        if head.kind != GroupKind::Share && (named.is_empty() || !has_members) {
             match Coordinator::load(Limits::default(), head.epoch, &members, 0) {
                 Ok(stored) => groups.add_uncommitted(&stored.describe(), &mut named),
                 Err(error) => tracing::debug!(group = name, %error, "failed to decode members"),

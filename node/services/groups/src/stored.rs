@@ -8,7 +8,7 @@ use kontiki_state::group::read;
 use kontiki_storage::Error;
 
 use crate::Groups;
-use crate::coordinator::{Coordinator, GroupState, Limits};
+use crate::coordinator::{Coordinator, GroupKind, GroupState, Limits};
 use crate::offsets::Position;
 
 /// Maximum number of groups in a page.
@@ -47,7 +47,9 @@ impl Groups {
             let committed = read::all_committed(view.as_ref(), space, &group)?;
             let (mut positions, mut is_rebalancing) = (self.with_topic_names(committed), false);
             let mut subscribed = BTreeSet::new();
-            if (head.members > 0 || head.epoch > 0)
+            // A share group commits no offsets, so all records of its topics would count as lag.
+            if head.kind != GroupKind::Share
+                && (head.members > 0 || head.epoch > 0)
                 && let Some((_, members)) = read::group(view.as_ref(), space, &group)?
                 && let Ok(stored) = Coordinator::load(Limits::default(), head.epoch, &members, 0)
             {
