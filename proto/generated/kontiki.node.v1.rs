@@ -392,6 +392,9 @@ pub struct Failure {
     pub leader: u32,
     #[prost(uint32, tag = "5")]
     pub retry_after_ms: u32,
+    /// The sequence or offset at which the client can continue, if the error has one.
+    #[prost(uint64, optional, tag = "6")]
+    pub resume_at: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProposeRequest {

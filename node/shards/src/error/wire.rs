@@ -8,9 +8,9 @@ use super::{Code, Error, Kind};
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         let leader = (failure.leader != 0).then_some(NodeId(failure.leader));
-        let retry_after_ms = failure.retry_after_ms;
+        let (retry_after_ms, resume_at) = (failure.retry_after_ms, failure.resume_at);
         let error = Self::new(Kind::from_number(failure.kind), Code(failure.code), failure.message);
-        Self { leader, retry_after_ms, ..error }
+        Self { leader, retry_after_ms, resume_at, ..error }
     }
 }
 
@@ -22,6 +22,7 @@ impl From<&Error> for Failure {
             message: error.detail.clone(),
             leader: error.leader.map_or(0, |leader| leader.0),
             retry_after_ms: error.retry_after_ms,
+            resume_at: error.resume_at,
         }
     }
 }
