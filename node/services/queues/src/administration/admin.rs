@@ -468,7 +468,7 @@ fn dead_letter_target(queue: &QueueSettings) -> Option<String> {
 /// Fails if a queue's dead letters would go to an event store.
 fn check_event_store(catalog: &Catalog, queue: &QueueSettings) -> Result<(), Error> {
     let Some(target) = dead_letter_target(queue) else { return Ok(()) };
-    if catalog.topic_named(&target).is_some_and(|topic| topic.settings().event_store) {
+    if catalog.amqp_topic(&target).is_some_and(|topic| topic.settings().event_store) {
         let refusal = Error::from(Rejection::IsAnEventStore(StoreOperation::Route));
         return Err(refusal.about(format_args!("dead-letter target {target:?}")));
     }
