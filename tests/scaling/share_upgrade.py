@@ -38,6 +38,11 @@ def fill(cluster: Cluster) -> None:
     equal("start", "the unsent records", producer.flush(TIMEOUT_S), 0)
 
 
+def lag(cluster: Cluster) -> int:
+    [partition] = cluster.json(f"group describe {NAME}")["partitions"]
+    return int(partition["lag"])
+
+
 def work(cluster: Cluster, runs: Counter[int], total: int, step: str) -> None:
     """Accepts records with a new member, until `total` different ones are accepted."""
     settings = {"bootstrap.servers": cluster.addresses("kafka"), "group.id": NAME}
@@ -52,8 +57,11 @@ def work(cluster: Cluster, runs: Counter[int], total: int, step: str) -> None:
                 member.acknowledge(record, AcknowledgeType.ACCEPT)
             if records and not any(member.commit_sync(TIMEOUT_S).values()):
                 runs.update(int(it.value() or b"") for it in records)
-    [partition] = cluster.json(f"group describe {NAME}")["partitions"]
-    equal(step, "the lag", partition["lag"], RECORDS - len(runs))
+    # The queue and the topic are counted one after the other, so a running copy can count twice.
+    expected, deadline = RECORDS - len(runs), time.monotonic() + TIMEOUT_S
+    while lag(cluster) != expected and time.monotonic() < deadline:
+        time.sleep(0.2)
+    equal(step, "the lag", lag(cluster), expected)
 
 
 def check_upgrade(directory: Path, options: Namespace) -> None:
