@@ -186,6 +186,20 @@ def terminal_input_and_ctrl_c(folder: Path) -> None:
         dev.kill()
 
 
+def ctrl_c_that_ends_the_command_first(folder: Path) -> None:
+    script = "(sleep 0.005; kill -INT $PPID) & kill -INT $$"
+    assert summary(run(folder, 130, *NO_FAULT, "--", "sh", "-c", script))["discards"] == 0
+
+
+def node_that_exits_by_itself(folder: Path) -> None:
+    with start(folder, *NO_FAULT, "--", "sh", "-c", "echo running; exec sleep 600") as dev:
+        dev.expect("running")
+        [node] = re.findall(r"^1 +(\d+)", dev.output(), re.MULTILINE)
+        os.kill(int(node), signal.SIGKILL)
+        assert dev.process.wait(TIMEOUT_S) == 1, dev.output()
+    assert "node 1 exited" in dev.output() and summary(dev.output()) == {"faults": 0}
+
+
 def main() -> None:
     checks: list[Callable[[Path], None]] = [
         partial(guide, "two-steps", 1),
@@ -196,6 +210,8 @@ def main() -> None:
         partial(signal_during_a_freeze, signal.SIGTERM, 128 + signal.SIGTERM),
         partial(signal_during_a_freeze, signal.SIGKILL, -signal.SIGKILL),
         terminal_input_and_ctrl_c,
+        ctrl_c_that_ends_the_command_first,
+        node_that_exits_by_itself,
     ]
     with tempfile.TemporaryDirectory() as root, ThreadPoolExecutor(3) as pool:
         for result in [pool.submit(it, Path(tempfile.mkdtemp(dir=root))) for it in checks]:

@@ -39,6 +39,8 @@ use crate::invocation::Invocation;
 
 /// Time limit for the last recovery and the collection of the summary.
 const SUMMARY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time limit for the recovery from one fault, because the command may be waiting for it.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A chaos run that has not started yet.
 pub struct Chaos {
@@ -200,7 +202,7 @@ impl Faults {
             }
         };
         let (signal, injected) = tokio::select! {
-            // Ctrl-C also ends the command, and must not be mistaken for a later signal.
+            // Ctrl-C also ends the command; prefer it if both are ready.
             biased;
             signal = signals.recv() => (Some(signal), Ok(())),
             () = exit => (None, Ok(())),
@@ -216,24 +218,31 @@ impl Faults {
             result = command.wait().await;
             watchdog.track(command.pid, false);
         }
-        injected?;
         let report = async {
+            anyhow::ensure!(injected.is_ok(), "the cluster failed");
             cluster.recover().await?;
             let counters = cluster.counters().await;
             anyhow::Ok(queues.report(admin, counters).await?)
+        };
+        let interruption = async {
+            // Ctrl-C can end the command before this process receives it.
+            if signals.recv().await == Signal::INT && signal.is_none() {
+                signals.recv().await;
+            }
         };
         let report = tokio::select! {
             report = timeout(SUMMARY_TIMEOUT, Box::pin(report)) => {
                 report.unwrap_or_else(|_| Err(anyhow!("the cluster did not recover in time")))
             }
-            _ = signals.recv() => Err(anyhow!("interrupted")),
+            () = interruption => Err(anyhow!("interrupted")),
         };
         let report = report.unwrap_or_else(|error| format!("  counts unknown: {error:#}\n"));
         print_status(format!("\nchaos summary (seed {})\n{}\n{report}", self.seed, self.totals()));
+        injected?;
         result
     }
 
-    /// Follows the schedule. Returns only if a node fails by itself.
+    /// Follows the schedule. Returns only if a node exits by itself, or does not recover.
     async fn inject(&mut self, cluster: &mut Cluster<'_>) -> anyhow::Result<()> {
         let started = Instant::now();
         for number in 1_u64.. {
@@ -243,7 +252,13 @@ impl Faults {
             *self.counts.entry(fault.kind).or_default() += 1;
             print_status(format!("chaos: fault {number}: {fault}\n"));
             sleep(fault.duration).await;
-            cluster.recover().await?;
+            let recovery = timeout(RECOVERY_TIMEOUT, cluster.recover()).await;
+            recovery.with_context(|| {
+                format!(
+                    "the cluster did not recover from fault {number} within {RECOVERY_TIMEOUT:?}; \
+                     pass --data-dir to keep the nodes' logs"
+                )
+            })??;
             print_status(format!("chaos: recovered at {:.1} s\n", started.elapsed().as_secs_f64()));
             let line = format!("{fault}\n");
             self.log.write_all(line.as_bytes()).context("failed to write KONTIKI_CHAOS_LOG")?;
