@@ -131,6 +131,9 @@ class Lane:
         wait_until(lambda: not bodies("inputs") + bodies("jobs"), f"settled {name}", pause_s=1)
         equal(bodies("outputs"), outputs)
         equal(bodies("failed"), ["fail"] * self.lines.count("fail"))
+        # A lost response can use an attempt without a run, so there is no lower bound.
+        runs = sum("job failed" in line for line in self.programs["worker"].lines())
+        assert runs <= 3 * self.lines.count("fail"), f"{name} ran the failing job {runs} times"
         records = kontiki("consume", name, "--from=earliest", "--until-end")
         equal(sorted(it["value"] for it in records), sorted(self.lines))
         for key in {it["key"] for it in records}:

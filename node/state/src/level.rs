@@ -242,6 +242,8 @@ impl FeatureLevel {
     pub const LEASE_CHECKS: Self = Self(11);
     /// The feature level from which share consumers signal their demand to other nodes.
     pub const SHARE_DEMAND: Self = Self(11);
+    /// The feature level from which an abandoned receive leaves its leases to its retry.
+    pub const REACQUIRED_LEASES: Self = Self(11);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(11);
 

@@ -87,6 +87,9 @@ pub(super) struct DeliveryRow {
     /// The key of the consumer that holds the lease, or 0.
     #[cbor(n(7), with = "crate::codec::unset", has_nil)]
     pub consumer: u64,
+    /// Whether a retry of the receive request was granted this lease too.
+    #[cbor(n(8), with = "crate::codec::unset", has_nil)]
+    pub is_reacquired: bool,
 }
 
 impl DeliveryRow {

@@ -148,4 +148,9 @@ pub enum Action {
         #[n(0)]
         timeout_ms: i64,
     },
+    /// Like [`Action::Return`], for a receive that ended without a response. It has no effect on a
+    /// lease that a retry has reacquired, because the retry may have delivered the message.
+    /// Requires the level [`REACQUIRED_LEASES`](crate::level::FeatureLevel::REACQUIRED_LEASES).
+    #[n(8)]
+    Abandon,
 }

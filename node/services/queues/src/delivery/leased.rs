@@ -1,5 +1,6 @@
 //! A guard for queue messages that are leased but not yet delivered to a consumer. Dropping it
-//! makes them available again, without counting a delivery attempt.
+//! makes them available again, without counting a delivery attempt, unless a retry of the same
+//! receive has reacquired them.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,6 +8,7 @@ use std::sync::Arc;
 
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Error, Node};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Action, Command, Grant, Settlement};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::runtime::Handle;
@@ -44,6 +46,7 @@ impl LeaseGuard {
     /// available again.
     pub(crate) fn hand_over(mut self, is_delivered: impl Fn(&Grant) -> bool) {
         self.grants.retain(|grant| !is_delivered(grant));
+        self.release(Action::Return);
     }
 
     /// Leaves the first `count` messages leased.
@@ -66,14 +69,30 @@ impl LeaseGuard {
         self.node.call_queue(self.shard, command, Vec::new(), deadline).await?;
         self.grants.retain(|grant| !is_postponed(grant));
         if !self.grants.is_empty() {
-            self.node.call_queue(self.shard, self.return_all(), Vec::new(), deadline).await?;
+            let command = self.settle_all(Action::Return);
+            self.node.call_queue(self.shard, command, Vec::new(), deadline).await?;
             self.grants.clear();
         }
         Ok(())
     }
 
-    fn return_all(&self) -> Command {
-        let action = Action::Return;
+    /// Ends the remaining leases in the background.
+    fn release(&mut self, action: Action) {
+        // Without a Tokio runtime the process is exiting, so leave the leases to expire.
+        if self.grants.is_empty() || Handle::try_current().is_err() {
+            return;
+        }
+        let (command, deadline) = (self.settle_all(action), self.node.default_deadline());
+        self.grants.clear();
+        let proposal = self.node.call_queue(self.shard, command, Vec::new(), deadline);
+        kontiki_shards::spawn_for_request(async move {
+            if let Err(error) = proposal.await {
+                tracing::debug!(%error, "failed to release leases; they will expire");
+            }
+        });
+    }
+
+    fn settle_all(&self, action: Action) -> Command {
         let settlement =
             |grant: &Grant| Settlement { offset: grant.offset, lease: grant.lease, action };
         let settlements = self.grants.iter().map(settlement).collect();
@@ -89,19 +108,9 @@ impl fmt::Debug for LeaseGuard {
 
 impl Drop for LeaseGuard {
     fn drop(&mut self) {
-        if self.grants.is_empty() {
-            return;
+        if !self.grants.is_empty() {
+            let is_supported = self.node.supports(FeatureLevel::REACQUIRED_LEASES);
+            self.release(if is_supported { Action::Abandon } else { Action::Return });
         }
-        // Without a Tokio runtime the process is exiting, so leave the leases to expire.
-        if Handle::try_current().is_err() {
-            return;
-        }
-        let deadline = self.node.default_deadline();
-        let proposal = self.node.call_queue(self.shard, self.return_all(), Vec::new(), deadline);
-        kontiki_shards::spawn_for_request(async move {
-            if let Err(error) = proposal.await {
-                tracing::debug!(%error, "failed to release leases; they will expire");
-            }
-        });
     }
 }

@@ -123,7 +123,7 @@ impl QueueMetrics {
                 (_, Action::Extend { .. } | Action::ChangeVisibility { .. }) => &mut extended,
                 // Messages that the node itself takes back are not counted, because no consumer
                 // processed them.
-                (_, Action::Return | Action::Withdraw) => continue,
+                (_, Action::Return | Action::Abandon | Action::Withdraw) => continue,
             };
             *counter += 1;
         }

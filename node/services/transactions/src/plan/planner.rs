@@ -317,7 +317,7 @@ fn staged_action(action: Action) -> Result<Action, Error> {
         // A unit always requires a current lease, or two consumers could both commit their output.
         Action::Delete => return Ok(Action::Acknowledge),
         Action::Extend { .. } | Action::ChangeVisibility { .. } => "extend",
-        Action::Return => "return",
+        Action::Return | Action::Abandon => "return",
         Action::Withdraw => "withdraw",
     };
     Err(Error::invalid("the action", name, "acknowledge, release or reject in a unit of work"))

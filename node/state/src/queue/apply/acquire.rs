@@ -260,6 +260,7 @@ fn lease(
         redelivered_ms,
         turn: Turn::default(),
         consumer: request.consumer,
+        is_reacquired: false,
     };
     grant(update, next.offset, lease, request.lease_ms, delivery)
 }
@@ -306,9 +307,10 @@ pub(super) fn reacquire(
         leases.sort_unstable_by_key(|(_, lease)| *lease);
     }
     let mut grants = Vec::with_capacity(leases.len());
+    let is_reacquired = update.ctx.level >= FeatureLevel::REACQUIRED_LEASES;
     for (offset, lease) in leases {
         let delivery = update.queue.remove_delivery(offset);
-        let renewed = |state| DeliveryRow { state, ..delivery };
+        let renewed = |state| DeliveryRow { state, is_reacquired, ..delivery };
         grants.push(grant(&mut update, offset, lease, requests.lease_ms, renewed));
     }
     update.finish();

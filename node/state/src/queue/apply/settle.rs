@@ -87,6 +87,7 @@ pub(super) fn check(
             | Action::Acknowledge
             | Action::Reject
             | Action::Return
+            | Action::Abandon
             | Action::Delete
             | Action::Withdraw => {}
         }
@@ -111,7 +112,10 @@ pub(super) fn perform(
         settled.push(settle(&mut update, settlement, reason, source)?);
         if matches!(
             settlement.action,
-            Action::Release { .. } | Action::Return | Action::ChangeVisibility { timeout_ms: 0 }
+            Action::Release { .. }
+                | Action::Return
+                | Action::Abandon
+                | Action::ChangeVisibility { timeout_ms: 0 }
         ) {
             // As in RabbitMQ, a requeued message can make the queue overflow.
             limits::trim_ready(&mut update, &mut dropped_left)?;
@@ -134,6 +138,7 @@ fn check_reasons(settlements: &[Settlement], reasons: &[FailureReport]) -> Resul
             | Action::Extend { .. }
             | Action::ChangeVisibility { .. }
             | Action::Return
+            | Action::Abandon
             | Action::Delete
             | Action::Withdraw => false,
         });
@@ -203,7 +208,7 @@ fn settle(
             let end = if failed { DeliveryEnd::Failed(failure) } else { DeliveryEnd::Released };
             release(update, (offset, lease), end, delay_ms)?;
         }
-        Action::Return => return_undelivered(update, offset, None)?,
+        Action::Return | Action::Abandon => return_undelivered(update, offset, None)?,
         Action::Reject => reject(update, offset, reason)?,
         Action::ChangeVisibility { timeout_ms: 0 } => {
             release(update, (offset, lease), DeliveryEnd::Released, Some(0))?;
@@ -230,6 +235,9 @@ fn affected_lease(
     settlement: &Settlement,
 ) -> Option<u64> {
     let Settlement { lease, action, .. } = *settlement;
+    if action == Action::Abandon && delivery.is_reacquired {
+        return None;
+    }
     if let Some(current) = delivery.sqs_lease() {
         if matches!(action, Action::ChangeVisibility { .. }) && !update.settings.fifo {
             return Some(current);

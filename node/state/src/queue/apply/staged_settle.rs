@@ -93,6 +93,7 @@ fn check(stage: &StageSettle) -> Result<(), Rejection> {
             Action::Extend { .. }
             | Action::ChangeVisibility { .. }
             | Action::Return
+            | Action::Abandon
             | Action::Delete
             | Action::Withdraw => {
                 let allowed = "acknowledge, release or reject in a unit of work";

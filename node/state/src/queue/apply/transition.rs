@@ -283,6 +283,7 @@ impl QueueUpdate<'_> {
                     redelivered_ms: None,
                     turn,
                     consumer: 0,
+                    is_reacquired: false,
                 };
                 self.queue.add_delivery(&mut self.ctx, next.offset, row);
             }

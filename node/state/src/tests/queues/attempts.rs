@@ -49,6 +49,21 @@ fn a_settled_or_extended_lease_is_not_granted_again() {
 }
 
 #[test]
+fn an_abandoned_receive_leaves_its_leases_to_its_retry() {
+    let (mut fixture, first) = received();
+    assert_eq!(fixture.settle(&first[1], Action::Abandon), SettleOutcome::Done);
+    let retried = reacquire(&mut fixture, 7);
+    assert_eq!(retried.len(), 1);
+    assert_eq!(fixture.settle(&first[0], Action::Abandon), SettleOutcome::LeaseEnded);
+    assert_eq!(fixture.state().totals.acquired, 1, "the retry's delivery counts");
+    assert_eq!(fixture.settle(&retried[0], Action::Return), SettleOutcome::Done);
+    // The next lease of the message has no retry.
+    let next = fixture.receive(1)[0];
+    assert_eq!(next.offset, first[0].offset);
+    assert_eq!(fixture.settle(&next, Action::Abandon), SettleOutcome::Done);
+}
+
+#[test]
 fn a_message_keeps_its_first_delivery_time() {
     let (mut fixture, first) = received();
     let first_ms = Some(fixture.now());

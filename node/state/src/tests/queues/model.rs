@@ -203,6 +203,7 @@ fn apply_step(fixture: &mut Fixture, model: &mut Model, step: &Step) {
                 | Action::Extend { .. }
                 | Action::ChangeVisibility { .. }
                 | Action::Return
+                | Action::Abandon
                 | Action::Delete
                 | Action::Withdraw => false,
             };
