@@ -4770,7 +4770,7 @@ pub struct StreamingReceiveRequest {
     pub lease_ms: u64,
     /// Allows the server to send this many more messages. Outstanding credit is limited to 10,000. A
     /// stream also holds at most 10,000 leases. Those that end elsewhere, such as in a unit of work,
-    /// stop counting within about a second (below feature level 11, only when they would expire).
+    /// stop counting within 1 to 8 seconds (below feature level 11, only when they would expire).
     #[prost(uint32, tag = "3")]
     pub credit: u32,
     /// Messages of this stream to settle. Every settlement gets a result; an invalid one does not end

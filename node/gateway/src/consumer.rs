@@ -38,8 +38,10 @@ const WAIT_MS_MAX: u32 = 30_000;
 pub const FINAL_RECEIVE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Backoff after a receive that was throttled or had an unknown outcome.
 const RECEIVE_BACKOFF: Duration = Duration::from_millis(500);
-/// The pause after a check of the leases that left the consumer near its limit.
-const LEASE_CHECK_BACKOFF: Duration = Duration::from_secs(1);
+/// The pause after a check of the leases that left the consumer near its limit. It doubles with
+/// each such check in a row, because a check reads every lease and the client has enough work.
+const LEASE_CHECK_BACKOFF_MIN: Duration = Duration::from_secs(1);
+const LEASE_CHECK_BACKOFF_MAX: Duration = Duration::from_secs(8);
 
 /// The future of a receive call.
 pub type ReceiveFuture = BoxFuture<'static, Result<Vec<Message>, Error>>;
@@ -159,6 +161,7 @@ pub struct Consumer<Q: QueueOperations = Session> {
     pending_heartbeat: Option<NotifyFuture>,
     lease_check: Option<LeaseCheckFuture>,
     next_lease_check: Instant,
+    lease_check_backoff: Duration,
     settling: FuturesOrdered<BoxFuture<'static, CompletedSettle>>,
     next_tick: Instant,
 }
@@ -178,6 +181,7 @@ impl<Q: QueueOperations> Consumer<Q> {
             pending_heartbeat: None,
             lease_check: None,
             next_lease_check: Instant::now(),
+            lease_check_backoff: LEASE_CHECK_BACKOFF_MIN,
             settling: FuturesOrdered::new(),
             next_tick: Instant::now(),
         }
@@ -307,7 +311,10 @@ impl<Q: QueueOperations> Consumer<Q> {
             self.unsettled.remove(&receipt);
         }
         if self.capacity() < RECEIVE_MESSAGES_MAX {
-            self.next_lease_check = Instant::now() + LEASE_CHECK_BACKOFF;
+            self.next_lease_check = Instant::now() + self.lease_check_backoff;
+            self.lease_check_backoff = LEASE_CHECK_BACKOFF_MAX.min(self.lease_check_backoff * 2);
+        } else {
+            self.lease_check_backoff = LEASE_CHECK_BACKOFF_MIN;
         }
     }
 

@@ -1144,7 +1144,7 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
     credit: builtins.int
     """Allows the server to send this many more messages. Outstanding credit is limited to 10,000. A
     stream also holds at most 10,000 leases. Those that end elsewhere, such as in a unit of work,
-    stop counting within about a second (below feature level 11, only when they would expire).
+    stop counting within 1 to 8 seconds (below feature level 11, only when they would expire).
     """
     consumer: builtins.str
     """First message only: the consumer id, as in `ReceiveRequest`. If empty, the node generates a

@@ -373,9 +373,9 @@ async fn leases_that_end_outside_the_stream_free_capacity() {
     let (receives, checks) = fixture.fake.with_state(|it| (it.requested.len(), it.lease_checks));
     assert_eq!(checks, 0, "the limit has not held back any credit");
     fixture.send_request(v1::StreamingReceiveRequest { credit: 9, ..Default::default() }).await;
-    tokio::time::sleep(Duration::from_millis(2_500)).await;
+    tokio::time::sleep(Duration::from_millis(30_500)).await;
     let state = fixture.fake.with_state(|it| (it.requested.len(), it.lease_checks));
-    assert_eq!(state, (receives, 3), "the limit holds, and is checked once a second");
+    assert_eq!(state, (receives, 6), "the limit holds, with checks after 0, 1, 3, 7, 15 and 23 s");
     fixture.fake.with_state(|state| state.ended = (0..4).map(receipt).collect());
     fixture.wait_idle().await;
     assert_eq!(fixture.fake.with_state(|state| state.requested[receives..].to_vec()), [4]);
