@@ -32,7 +32,7 @@ use self::response::MeteredResponse;
 /// Memory reserved for each unary call, for its state and buffers.
 const CALL_BYTES: usize = 8 << 10;
 /// Memory reserved for each streaming call, for its tasks and one in-flight response chunk.
-const STREAM_BYTES: usize = 64 << 10;
+pub(crate) const STREAM_BYTES: usize = 64 << 10;
 /// The header that names the compression of a call's requests.
 const ENCODING_HEADER: &str = "grpc-encoding";
 
@@ -133,13 +133,23 @@ where
             parts.extensions.insert(reservations.clone());
         }
         let limits = request::Limits { request_bytes_max: self.request_bytes_max, writes };
+        let mut decompressed = None;
         if parts.headers.get(ENCODING_HEADER).is_some_and(|encoding| encoding == "gzip") {
             parts.headers.remove(ENCODING_HEADER);
-            body = gzip::decompress(body, Arc::clone(&self.memory), limits);
+            let shares = Reservations::new(false);
+            body = gzip::decompress(body, Arc::clone(&self.memory), limits, shares.clone());
+            decompressed = Some(shares);
         }
         let (memory, costs) = (Arc::clone(&self.memory), Arc::clone(&self.costs));
-        let body =
-            MeteredRequest::new(body, memory, costs, method.request, limits, reservations.clone());
+        let body = MeteredRequest::new(
+            body,
+            memory,
+            costs,
+            method.request,
+            limits,
+            reservations.clone(),
+            decompressed,
+        );
         let future = self.service.call(http::Request::from_parts(parts, Body::new(body)));
         let (memory, streams) = (Arc::clone(&self.memory), method.streams);
         MeteredFuture::Counted {

@@ -4,6 +4,8 @@ use documented::DocumentedFields;
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
+use crate::metering::STREAM_BYTES;
+
 /// Settings of the gRPC listener for clients. Times are in milliseconds, sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
@@ -30,8 +32,9 @@ pub struct Options {
     /// Maximum total size of the in-flight requests of one publish stream. At the limit, the node
     /// stops reading the stream; one request is always allowed. 64 KiB ..= 1 GiB; default 16 MiB.
     pub stream_unanswered_bytes_max: usize,
-    /// Maximum number of concurrent calls on one connection; the client queues further calls. At
-    /// least 1; default 4,096.
+    /// Maximum number of concurrent calls on one connection; the client queues further calls. The
+    /// default is lowered to one call per 256 KiB of `broker.memory.client_bytes_max`, but not
+    /// below 256. At least 1; default 4,096.
     pub streams_max: u32,
     /// Maximum encoded size of a response or stream message, even if the request asks for more; the
     /// remainder is left for the next request. A larger record, batch or list entry is returned
@@ -70,7 +73,7 @@ impl Default for Options {
             stream_unanswered_partitions_max: 16_384,
             stream_unanswered_messages_max: 65_536,
             stream_unanswered_bytes_max: 16 << 20,
-            streams_max: 4_096,
+            streams_max: STREAMS_DEFAULT,
             answer_bytes_max: 4 << 20,
             decoded_bytes_max: 16 << 20,
             keepalive_interval_ms: 20_000,
@@ -85,11 +88,19 @@ impl Default for Options {
 
 /// The initial window size defined by HTTP/2.
 const WINDOW_BYTES_MIN: u32 = 65_535;
+const STREAMS_DEFAULT: u32 = 4_096;
+/// The default of earlier releases, which their clients rely on.
+const STREAMS_DEFAULT_MIN: u32 = 256;
 
 impl Options {
-    /// Caps the flow-control windows at a small fraction of `memory_bytes`, the client memory
-    /// budget.
-    pub fn cap_windows(&mut self, memory_bytes: usize) {
+    /// Limits the part of `memory_bytes`, the client memory budget, that one connection can use
+    /// for its streams and flow-control windows.
+    pub fn fit_to_memory(&mut self, memory_bytes: usize) {
+        if self.streams_max == STREAMS_DEFAULT {
+            // Streams that hold a quarter of the budget do not yet lower the limit of writes.
+            let streams = u32::try_from(memory_bytes / 4 / STREAM_BYTES).unwrap_or(u32::MAX);
+            self.streams_max = streams.clamp(STREAMS_DEFAULT_MIN, STREAMS_DEFAULT);
+        }
         let capped = |window: u32, divisor: usize| {
             let cap = u32::try_from(memory_bytes / divisor).unwrap_or(u32::MAX);
             window.min(cap.max(WINDOW_BYTES_MIN))
@@ -150,12 +161,24 @@ mod tests {
     fn windows_are_capped_by_the_memory_budget() {
         let capped = |memory_bytes| {
             let mut options = Options::default();
-            options.cap_windows(memory_bytes);
+            options.fit_to_memory(memory_bytes);
             (options.stream_window_bytes, options.connection_window_bytes)
         };
         assert_eq!(capped(1 << 30), (1 << 20, 16 << 20));
         assert_eq!(capped(64 << 20), (512 << 10, 1 << 20));
         assert_eq!(capped(1), (65_535, 65_535));
+    }
+
+    #[test]
+    fn the_default_streams_of_a_connection_fit_into_a_quarter_of_the_memory_budget() {
+        let fitted = |streams_max, memory_bytes| {
+            let mut options = Options { streams_max, ..Options::default() };
+            options.fit_to_memory(memory_bytes);
+            options.streams_max
+        };
+        let budgets = [usize::MAX, 1 << 30, 256 << 20, 1];
+        assert_eq!(budgets.map(|bytes| fitted(STREAMS_DEFAULT, bytes)), [4_096, 4_096, 1_024, 256]);
+        assert_eq!(fitted(2_000, 256 << 20), 2_000, "a configured limit is kept");
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub fn apply_defaults(config: &mut Config) {
     if *bytes == 0 {
         *bytes = usize::try_from(detect(Path::new("/")) / CLIENT_DIVISOR).unwrap_or(usize::MAX);
     }
-    config.grpc.cap_windows(*bytes);
+    config.grpc.fit_to_memory(*bytes);
 }
 
 /// Returns the bytes that this process can allocate: its memory limit, or a lower `ulimit`.

@@ -16,12 +16,18 @@ use kontiki_broker::memory::{Memory, Share};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::request::{Limits, PREFIX_BYTES};
+use super::request::{Limits, PREFIX_BYTES, Reservations, initial_bytes};
 use crate::error::plain_status;
 
-/// Returns a request body with the same messages, none of which is compressed.
-pub(super) fn decompress(body: Body, memory: Arc<Memory>, limits: Limits) -> Body {
-    let (frames, unread, shares) = (BodyDataStream::new(body), Bytes::new(), Vec::new());
+/// Returns a request body with the same messages, none of which is compressed. The memory of each
+/// message is passed on through `shares`, so that it is counted once and without a gap.
+pub(super) fn decompress(
+    body: Body,
+    memory: Arc<Memory>,
+    limits: Limits,
+    shares: Reservations,
+) -> Body {
+    let (frames, unread) = (BodyDataStream::new(body), Bytes::new());
     let messages = Messages { frames, unread, memory, limits, shares };
     let next = |mut messages: Messages| async move {
         let message = messages.next_message().await?;
@@ -38,33 +44,36 @@ struct Messages {
     unread: Bytes,
     memory: Arc<Memory>,
     limits: Limits,
-    /// The memory of the latest message.
-    shares: Vec<Share>,
+    shares: Reservations,
 }
 
 impl Messages {
     /// Returns the next message with its prefix, or no bytes at the end. A message that is
     /// truncated or not compressed is returned unchanged.
     async fn next_message(&mut self) -> Result<Vec<u8>, Status> {
-        self.shares.clear();
         let mut message = Vec::new();
         self.read(&mut message, PREFIX_BYTES).await?;
         let Some(&[flag, length @ ..]) = message.first_chunk::<PREFIX_BYTES>() else {
             return Ok(message);
         };
-        let end = PREFIX_BYTES + self.reserve(u32::from_be_bytes(length)).await?;
+        let length = self.check_size(u32::from_be_bytes(length))?;
+        let received = self.reserve(if flag == 1 { length } else { initial_bytes(length) }).await?;
+        let end = PREFIX_BYTES + length;
         self.read(&mut message, end).await?;
         let Some(compressed) = message.get(PREFIX_BYTES..end).filter(|_| flag == 1) else {
+            self.shares.push(received);
             return Ok(message);
         };
         let declared = compressed.last_chunk().copied().map_or(0, u32::from_le_bytes);
-        let size = self.reserve(declared).await?;
+        let size = self.check_size(declared)?;
+        let share = self.reserve(initial_bytes(size)).await?;
         let mut plain = Vec::with_capacity(PREFIX_BYTES + size + 1);
         plain.push(0);
         plain.extend(declared.to_be_bytes());
         // Reading past the declared size makes the decoder verify the checksum.
         let read = GzDecoder::new(compressed).take(u64::from(declared) + 1).read_to_end(&mut plain);
         if read.is_ok_and(|read| read == size) {
+            self.shares.push(share);
             return Ok(plain);
         }
         Err(plain_status(Error::invalid("the compressed request", "corrupt", "one gzip member")))
@@ -84,15 +93,18 @@ impl Messages {
         Ok(())
     }
 
-    /// Checks a message's size, reserves that much memory, and returns the size.
-    async fn reserve(&mut self, size: u32) -> Result<usize, Status> {
+    /// Returns a message's size if it is within the limit.
+    fn check_size(&self, size: u32) -> Result<usize, Status> {
         let (size, limit) = (size as usize, self.limits.request_bytes_max);
         if size > limit {
             let message = format!("a request of {size} bytes exceeds the limit of {limit} bytes");
             return Err(Status::out_of_range(message + ": send smaller requests"));
         }
-        let share = self.memory.reserve(size, self.limits.purpose(size)).await;
-        self.shares.push(share.map_err(plain_status)?);
         Ok(size)
+    }
+
+    /// Takes `&mut self` because a body is not `Sync`, and the future must be `Send`.
+    async fn reserve(&mut self, bytes: usize) -> Result<Share, Status> {
+        self.memory.reserve(bytes, self.limits.purpose(bytes)).await.map_err(plain_status)
     }
 }

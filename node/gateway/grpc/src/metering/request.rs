@@ -28,6 +28,11 @@ const MEMORY_FACTOR: usize = 2;
 /// limit, unless it writes records or messages.
 const SMALL_BYTES: usize = 256 << 10;
 
+/// Returns the memory to reserve for a message of `length` bytes before it is read.
+pub(super) fn initial_bytes(length: usize) -> usize {
+    length * MEMORY_FACTOR + MESSAGE_BYTES
+}
+
 /// The memory reservations of a gRPC call's unfinished requests, in arrival order.
 #[derive(Clone)]
 pub struct Reservations {
@@ -55,7 +60,7 @@ impl Reservations {
         self.lock().pop_front()
     }
 
-    fn push(&self, share: Share) {
+    pub(super) fn push(&self, share: Share) {
         let mut shares = self.lock();
         if self.last_only {
             shares.clear();
@@ -106,6 +111,8 @@ pub(super) struct MeteredRequest {
     layout: usize,
     limits: Limits,
     reservations: Reservations,
+    /// The memory that decompression has already reserved for the next message.
+    decompressed: Option<Reservations>,
     /// The received HTTP/2 data frame that has not yet been passed to the decoder.
     data: Option<Bytes>,
     scanned: usize,
@@ -149,6 +156,7 @@ impl MeteredRequest {
         layout: usize,
         limits: Limits,
         reservations: Reservations,
+        decompressed: Option<Reservations>,
     ) -> Self {
         Self {
             body,
@@ -157,6 +165,7 @@ impl MeteredRequest {
             layout,
             limits,
             reservations,
+            decompressed,
             data: None,
             scanned: 0,
             step: FrameState::Prefix([0; PREFIX_BYTES], 0),
@@ -209,9 +218,10 @@ impl MeteredRequest {
             self.step = FrameState::Oversized;
             return true;
         }
-        let bytes = length * MEMORY_FACTOR + MESSAGE_BYTES;
+        let bytes = initial_bytes(length);
         let purpose = self.limits.purpose(bytes);
-        if let Some(share) = self.memory.try_reserve(bytes, purpose) {
+        let reserved = self.decompressed.as_ref().and_then(Reservations::next);
+        if let Some(share) = reserved.or_else(|| self.memory.try_reserve(bytes, purpose)) {
             self.start_message(length, share, purpose);
             return true;
         }

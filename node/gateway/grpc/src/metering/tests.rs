@@ -193,7 +193,8 @@ async fn compressed_and_plain_messages_are_passed_on_as_plain_ones() {
     for chunk in [1, 7, usize::MAX] {
         let limits = request::Limits { request_bytes_max: MIB, writes: true };
         let body = Body::new(ChunkedBody::new(&sent, chunk));
-        let (mut body, mut got) = (gzip::decompress(body, memory(8 * MIB), limits), Vec::new());
+        let mut body = gzip::decompress(body, memory(8 * MIB), limits, Reservations::new(true));
+        let mut got = Vec::new();
         while let Some(frame) = next(&mut body).await {
             got.push(frame.expect("not an error").into_data().expect("data"));
         }
@@ -206,7 +207,7 @@ async fn a_compressed_request_counts_with_its_real_size() {
     let mut fixture = fixture(64 * MIB, b"");
     let valid = compressed(&produce(vec![record(MIB)]));
     assert!(fixture.produce_with_gzip(&valid).await.headers().is_empty(), "the call succeeds");
-    assert!(fixture.peak() > 2 * MIB, "{}", fixture.peak());
+    assert!((2 * MIB..3 * MIB).contains(&fixture.peak()), "{}", fixture.peak());
     let declaring = |size: usize| {
         let size = u32::try_from(size).expect("within limits").to_le_bytes();
         [&valid[..valid.len() - 4], &size[..]].concat()
