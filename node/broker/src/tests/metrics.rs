@@ -1,6 +1,7 @@
 //! Per-topic, per-subscription and per-queue metrics.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use kontiki_state::settings::Overrides;
 
@@ -108,4 +109,15 @@ async fn the_interval_of_lag_grows_with_the_partitions_up_to_a_minute() {
     let node = node().await;
     let seconds = |positions| kontiki_log::lag_interval(node.broker.node(), positions).as_secs();
     assert_eq!([4_000, 12_000, usize::MAX].map(seconds), [20, 60, 60]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lag_does_not_expire_between_two_slow_measurements() {
+    let node = node().await;
+    let core = node.broker.node();
+    let interval = kontiki_log::lag_interval(core, 12_000);
+    for elapsed in [0, 35, 54].map(Duration::from_secs) {
+        let age = elapsed + kontiki_log::lag_pause(core, interval, elapsed) + elapsed;
+        assert!((interval..kontiki_log::LAG_AGE_MAX).contains(&age), "{age:?}");
+    }
 }

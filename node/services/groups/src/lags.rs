@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use kontiki_log::{LAG_AGE_MAX, lag_interval};
+use kontiki_log::{LAG_AGE_MAX, lag_interval, lag_pause};
 use kontiki_raft::Shard;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, is_ready_leader};
@@ -33,6 +33,7 @@ const GROUP_WEIGHT: usize = 6;
 /// Limits the time by which an unavailable partition delays the lag of other groups.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// A measurement stands in for a failed one up to this age, so that an election restarts no alert.
+/// The limit is one and a half intervals if that is longer.
 const FALLBACK_AGE_MAX: Duration = Duration::from_secs(30);
 /// Number of groups to read before yielding to other tasks.
 const GROUPS_PER_YIELD: usize = 100;
@@ -99,6 +100,7 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
     // that a lagging group keeps its metric.
     let mut candidates: BTreeSet<(ShardId, String)> = BTreeSet::new();
     loop {
+        let started = Instant::now();
         let mut names: BTreeSet<(ShardId, String)> = groups.active_groups().into_iter().collect();
         names.extend(groups.recent.latest());
         names.extend(candidates.iter().cloned());
@@ -111,24 +113,33 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
         Box::pin(add_partition_lags(groups, &mut round)).await;
         let Round { mut found, measured, .. } = round;
         let active = found.values().filter(|one| one.has_members).count();
-        let pause = lag_interval(&groups.node, measured + active * GROUP_WEIGHT);
-        fall_back(&mut found, &groups.lags.lock().0);
+        let mut interval = lag_interval(&groups.node, measured + active * GROUP_WEIGHT);
+        if fall_back(&mut found, &groups.lags.lock().0, interval) {
+            // The previous values could expire within another full interval.
+            interval /= 2;
+        }
         candidates.retain(|key| found.get(key).is_some_and(|one| one.unknown));
         let exported = select(found, max);
         candidates = candidates.into_iter().take(max).chain(exported.keys().cloned()).collect();
         let omitted = groups.recent.count().saturating_sub(exported.len());
         *groups.lags.lock() = (exported, omitted);
+        let pause = lag_pause(&groups.node, interval, started.elapsed());
         let _ = tokio::time::timeout(pause, groups.lags.refresh.notified()).await;
     }
 }
 
-/// Replaces each unknown lag with the group's previous one, if that is recent.
-fn fall_back(found: &mut LagsByGroup, previous: &LagsByGroup) {
+/// Replaces each unknown lag with the group's previous one, if that is recent. Returns whether it
+/// replaced any.
+fn fall_back(found: &mut LagsByGroup, previous: &LagsByGroup, interval: Duration) -> bool {
+    let age_max = FALLBACK_AGE_MAX.max(interval * 3 / 2);
+    let mut is_replaced = false;
     for (key, lag) in found.iter_mut().filter(|(_, lag)| lag.unknown) {
-        if let Some(before) = previous.get(key).filter(|it| it.is_newer_than(FALLBACK_AGE_MAX)) {
+        if let Some(before) = previous.get(key).filter(|it| it.is_newer_than(age_max)) {
             *lag = *before;
+            is_replaced = true;
         }
     }
+    is_replaced
 }
 
 /// Selects at most `max` groups to export lag metrics for. Prefers groups with members and high
@@ -274,12 +285,16 @@ mod tests {
     #[test]
     fn only_a_recent_measurement_stands_in_for_a_failed_one() {
         let key = (ShardId(1), "g".to_owned());
-        for (age, expected) in [(Duration::ZERO, Some(7)), (FALLBACK_AGE_MAX, None)] {
-            let measured_at = Instant::now().checked_sub(age);
+        for (interval_s, age_s, expected) in
+            [(10, 0, Some(7)), (10, 30, None), (60, 65, Some(7)), (60, 90, None)]
+        {
+            let measured_at = Instant::now().checked_sub(Duration::from_secs(age_s));
             let before = GroupLag { records: 7, measured_at, ..GroupLag::default() };
             let unknown = GroupLag { unknown: true, ..GroupLag::default() };
             let mut found = LagsByGroup::from([(key.clone(), unknown)]);
-            fall_back(&mut found, &LagsByGroup::from([(key.clone(), before)]));
+            let previous = LagsByGroup::from([(key.clone(), before)]);
+            let is_replaced = fall_back(&mut found, &previous, Duration::from_secs(interval_s));
+            assert_eq!(is_replaced, expected.is_some());
             assert_eq!(select(found, 1).get(&key).map(|lag| lag.records), expected);
         }
     }

@@ -49,7 +49,7 @@ use self::produce::Batcher;
 pub use self::producer_state::ProducerInfo;
 use self::producers::ProducerIds;
 use self::subscriptions::lags::{self, LagCache, LagCollector};
-pub use self::subscriptions::lags::{LAG_AGE_MAX, SubscriptionLag, lag_interval};
+pub use self::subscriptions::lags::{LAG_AGE_MAX, SubscriptionLag, lag_interval, lag_pause};
 use self::subscriptions::{Attachments, FilterCache, Readers, Sessions};
 pub use self::traffic::TopicTraffic;
 use self::traffic::{Traffic, TrafficCollector};

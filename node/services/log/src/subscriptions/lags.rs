@@ -85,13 +85,20 @@ impl LagCache {
     }
 }
 
-/// Returns the pause after measuring the lag of `positions` partitions. It does not depend on how
-/// long that took, because a wait for a slow node or disk is no load.
+/// Returns the time between the starts of two measurements of `positions` partitions. It does not
+/// depend on how long they take, because a wait for a slow node or disk is no load.
 #[must_use]
 pub fn lag_interval(node: &Node, positions: usize) -> Duration {
     let shortest = INTERVAL_MIN.min(Duration::from_millis(node.options.timers.expiry_check_ms));
     let positions = u32::try_from(positions).unwrap_or(u32::MAX);
     (INTERVAL_PER_POSITION * positions).clamp(shortest, INTERVAL_MAX)
+}
+
+/// Returns the pause after a measurement that took `elapsed`. A value must last until the end of
+/// the next measurement, which is within [`LAG_AGE_MAX`] if each takes less than 55 seconds.
+#[must_use]
+pub fn lag_pause(node: &Node, interval: Duration, elapsed: Duration) -> Duration {
+    interval.saturating_sub(elapsed).max(lag_interval(node, 0))
 }
 
 /// Recomputes the lag of subscriptions periodically. Never returns.
@@ -112,7 +119,8 @@ pub(crate) async fn run(log: &Arc<Log>) {
             attached.extend(open.into_iter().map(|open| open.name));
         }
         *log.lags.attached.lock().unwrap_or_else(PoisonError::into_inner) = attached;
-        tokio::time::sleep(lag_interval(&log.node, positions)).await;
+        let interval = lag_interval(&log.node, positions);
+        tokio::time::sleep(lag_pause(&log.node, interval, started.elapsed())).await;
     }
 }
 
