@@ -72,6 +72,16 @@ async fn messages_cannot_be_routed_to_a_store() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_store_with_the_prefix_of_the_default_virtual_host_is_no_dead_letter_target() {
+    let node = node().await;
+    let overrides = Overrides { event_store: Some(true), ..Overrides::default() };
+    node.create("vhost:/:a store", 1, overrides).await;
+    let settings =
+        [("dead_letter_exchange", DEFAULT_EXCHANGE), ("dead_letter_routing_key", "a store")];
+    assert_refused(node.session.create_queue(create("q", &settings)).await, "route them");
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_ordinary_topic_may_have_the_name_of_the_default_store() {
     let node = node().await;
     let plain = NewTopic {

@@ -147,6 +147,22 @@ async fn a_group_that_never_committed_lags_by_all_records() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_share_group_has_no_lag_metric() {
+    let node = node().await;
+    node.create("orders", 1, Overrides::default()).await;
+    node.produce("orders", 0, vec![record(b"a"), record(b"b")]).await.expect("the topic exists");
+    let join = Heartbeat { member: "m".to_owned(), is_share: true, owned: None, ..join_request() };
+    let join = CoordinatorRequest::Heartbeat(join);
+    node.session.group_request("workers", join, LOCAL).await.expect("the group accepts members");
+    // This group joins later, so a measurement that includes it has also seen the share group.
+    heartbeat(&node, join_request()).await.expect("the group accepts members");
+    let lag =
+        |group: &str| node.try_metric(&format!("broker_group_behind_records{{group={group:?}}}"));
+    eventually("the consumer group has a lag", || lag("billing") == Some(2)).await;
+    assert_eq!(lag("workers"), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn lag_metrics_omit_uncommitted_partitions_only_while_a_group_commits() {
     let node = node().await;
     node.create("orders", 2, Overrides::default()).await;
