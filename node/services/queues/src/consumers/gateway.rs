@@ -373,9 +373,13 @@ pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
     loop {
         let is_delivering = &queues.attachments.is_delivering;
         let was_delivering = is_delivering.swap(false, Ordering::Relaxed);
-        for check in 1..=STALL_CHECKS {
+        // The checks are not counted, because late wake-ups would add up and delay the heartbeat.
+        let heartbeat_at = Instant::now() + GATEWAY_HEARTBEAT_INTERVAL;
+        let mut is_due = false;
+        while !is_due {
             tokio::time::sleep(GATEWAY_HEARTBEAT_INTERVAL / STALL_CHECKS).await;
-            if check == STALL_CHECKS || was_delivering || is_delivering.load(Ordering::Relaxed) {
+            is_due = Instant::now() >= heartbeat_at;
+            if is_due || was_delivering || is_delivering.load(Ordering::Relaxed) {
                 return_stalled(queues);
             }
         }
