@@ -279,6 +279,12 @@ impl Grants {
             }
             denied |= rights.1;
         }
+        // A deny rule must also cover a stream under the name that AMQP clients use for it.
+        if kind == Kind::Topic
+            && let Some(stream) = host::stream_alias(name)
+        {
+            denied |= self.rights(kind, stream).1;
+        }
         (allowed, denied)
     }
 
@@ -498,6 +504,25 @@ mod tests {
                 "{text}"
             );
             assert!(grants.allow(Right::Read, Kind::Queue, &format!("{text}s")), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_deny_rule_covers_a_stream_whose_topic_has_the_prefix_of_the_default_host() {
+        let deny = |names| rule(false, Right::ALL, None, names);
+        let all = rule(true, Right::ALL, None, prefix(""));
+        let others = deny(exactly("vhost:shop:a"));
+        let grants = grants(&[all, deny(prefix("secret")), deny(exactly("a_b")), others]);
+        for (name, is_denied) in [
+            ("vhost:/:secret@x", true),
+            ("vhost:/:a_b", true),
+            ("vhost:/:public@x", false),
+            ("vhost:shop:secret@x", false),
+            // The stream `vhost:shop:a` of `/` is not the stream `a` of `shop`.
+            ("vhost:/:vhost:shop:a", false),
+        ] {
+            assert_eq!(grants.allow(Right::Read, Kind::Topic, name), !is_denied, "{name}");
+            assert_eq!(grants.is_denied(Right::Write, Kind::Topic, name), is_denied, "{name}");
         }
     }
 

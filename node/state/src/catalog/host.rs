@@ -43,6 +43,13 @@ pub fn local(native: &str) -> &str {
     split(native).1
 }
 
+/// If `topic` has the prefix of `/` although [`native`] adds none, as `vhost:/:a@b` does, returns
+/// the name by which AMQP clients know that stream.
+pub fn stream_alias(topic: &str) -> Option<&str> {
+    let name = topic.strip_prefix(NATIVE_PREFIX)?.strip_prefix(DEFAULT)?.strip_prefix(':')?;
+    (!name.is_empty() && !name.starts_with(NATIVE_PREFIX)).then_some(name)
+}
+
 /// Whether `name` is the broker-internal name of a queue or exchange in `host`.
 pub fn contains(host: &str, name: &str) -> bool {
     native(host, local(name)) == name
