@@ -73,6 +73,25 @@ async fn a_queue_that_is_shorter_than_a_lock_window_still_gets_copies() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_record_that_waits_for_room_in_the_queue_is_no_pause() {
+    let node = node().await;
+    let member = prepare(&node, 1).await;
+    accept(&member, 0..1).await;
+    let set = [("bytes_max".to_owned(), "10000".to_owned())].into();
+    node.session.alter_queue(&queues(&node).waiting, set, Vec::new(), false).await.unwrap();
+    node.produce("orders", 0, vec![record(&[0; 6_000]); 2]).await.unwrap();
+    assert_eq!(member.fetch(1).await.unwrap(), [(1, 1)]);
+    sleep(Duration::from_millis(100)).await;
+    assert_eq!((copied(&node), node.metric("broker_feeds_paused")), (2, 0));
+    member.settle(1, Outcome::Accept).await.unwrap();
+    accept(&member, 2..3).await;
+    // This record never fits, so an operator must learn of it.
+    node.produce("orders", 0, vec![record(&[0; 12_000])]).await.unwrap();
+    assert_eq!(member.fetch(1).await.unwrap(), []);
+    assert_eq!(node.metric("broker_feeds_paused"), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn before_an_upgrade_is_finished_any_consumer_of_the_queue_is_demand() {
     let features =
         FeatureRange { newest: FeatureLevel::SHARE_GROUPS, ..FeatureRange::THIS_RELEASE };

@@ -68,6 +68,8 @@ pub(crate) struct Copier {
     skipped: ExpiredRange,
     /// The earliest time at which `next` is stored without any message.
     checkpoint_at: Instant,
+    /// Whether the pass failed only because a share group's queue is full, which is no pause.
+    awaits_room: bool,
     is_paused: bool,
     logged_at: Option<Instant>,
 }
@@ -84,6 +86,7 @@ impl Copier {
             next: source.first_offset(),
             skipped: ExpiredRange::default(),
             checkpoint_at: Instant::now(),
+            awaits_room: false,
             is_paused: false,
             logged_at: None,
             source,
@@ -226,7 +229,7 @@ impl Copier {
         while let Some(&(first, _)) = records.first() {
             self.next = first;
             let messages = self.batch(records)?;
-            let count = messages.len();
+            let (count, first_bytes) = (messages.len(), staging::bytes_of(&messages[0]));
             let next = records.get(count).map_or(end, |(offset, _)| *offset);
             let queue = &self.source.feed().queue;
             let span = MessageSpan::start(Operation::Send, None, queue, |summary| {
@@ -241,11 +244,22 @@ impl Copier {
                     records = &records[count..];
                 }
                 Err(error) if self.pacing.shrink(count, &error) => {}
-                Err(error) => return Err(self.stop_at(first, error).await),
+                Err(error) => {
+                    self.awaits_room =
+                        self.demand.is_some() && pacing::is_full(&error) && self.fits(first_bytes);
+                    return Err(self.stop_at(first, error).await);
+                }
             }
         }
         self.next = end;
         Ok(())
+    }
+
+    /// Whether the queue has room for a message of this size once it is empty.
+    fn fits(&self, bytes: usize) -> bool {
+        self.service.queues.queue(&self.source.feed().queue).is_ok_and(|(_, settings)| {
+            bytes <= usize::try_from(settings.bytes_max).unwrap_or(usize::MAX)
+        })
     }
 
     /// Returns the reason why copying stops at `offset`. If the queue refuses that record itself,
@@ -311,7 +325,7 @@ impl Copier {
     fn fail(&mut self, error: Error) -> Duration {
         self.stored = None;
         let (delay, is_paused) = self.pacing.fail(&error, self.service.statuses.retrying());
-        if !is_paused {
+        if std::mem::take(&mut self.awaits_room) || !is_paused {
             self.resume();
             return delay;
         }

@@ -85,7 +85,8 @@ fn is_about_messages(error: &Error) -> bool {
     is_full(error) || error.kind == Kind::Invalid
 }
 
-fn is_full(error: &Error) -> bool {
+/// Whether a queue has no room for the messages at present.
+pub(crate) fn is_full(error: &Error) -> bool {
     error.kind == Kind::Throttled
         && error.code.is_state_machine_code()
         && error.code != Code::TRANSACTION_LIMIT
