@@ -112,3 +112,21 @@ async fn the_producer_is_checked_after_the_topic_and_before_the_size_of_metadata
     assert_eq!(producer.commit(&mut client).await, 0);
     assert_eq!(fetch_offset(&mut client, true).await, (0, -1));
 }
+
+#[tokio::test]
+async fn each_entry_of_a_request_over_the_limit_gets_invalid_request() {
+    const MANY: usize = 10_001;
+    for variant in VARIANTS {
+        let (_node, mut client) = setup().await;
+        let mut producer = Producer::init(&mut client, "t", variant).await;
+        producer.write(&mut client, 0, "a").await;
+        let partitions = Vec::from_iter(std::iter::repeat_n((TOPIC, 1), MANY));
+        assert_eq!(producer.add(&mut client, 3, &partitions).await, vec![42; MANY]);
+        let mut request = producer.offset_request(5);
+        request.topics[0].partitions.resize(MANY, TxnOffsetCommitRequestPartition::default());
+        let topics = client.call(producer.version(3, 5), &request).await.topics;
+        assert_eq!(topics[0].partitions.iter().filter(|it| it.error_code == 42).count(), MANY);
+        assert_eq!(producer.commit(&mut client).await, 0);
+        assert_eq!(fetch_offset(&mut client, true).await, (0, -1));
+    }
+}
