@@ -112,12 +112,14 @@ def test_a_fifo_group_stays_in_order_after_a_failure(client, name):
     assert done == {"0": list(range(0, 12, 2)), "1": list(range(1, 12, 2))}
 
 
-def test_a_worker_holds_one_last_attempt_at_a_time(client, name):
+@pytest.mark.parametrize("counted", ["deliveries", "failures"])
+def test_a_worker_holds_one_last_attempt_at_a_time(client, name, monkeypatch, counted):
     """Otherwise, a handler that crashes the process would make dead letters of all of them."""
-    client.create_queue(name, settings={"attempts_max": 2})
+    monkeypatch.setattr("kontiki._dispatch._LIMIT_SECONDS", 600)
+    client.create_queue(name, settings={"attempts_max": 2, "attempts_counted": counted})
     client.send_batch(name, list("abcde"))
     for message in client.receive(name, max_messages=5):
-        client.release(message, delay=0)
+        client.release(message, delay=0, error="crash")
     seen = []
 
     def handle(message):
@@ -126,6 +128,27 @@ def test_a_worker_holds_one_last_attempt_at_a_time(client, name):
     with client.worker(name, handle, concurrency=8):
         wait_until(lambda: is_empty(client, name))
     assert sorted(seen) == [(it.encode(), 2, 1) for it in "abcde"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "releases", "limit"),
+    [
+        ({"attempts_max": 1}, 0, 600),
+        ({"attempts_max": 2, "attempts_counted": "failures"}, 2, 600),
+        ({"attempts_max": 2}, 1, 0.5),
+    ],
+)
+def test_slow_jobs_run_concurrently(client, name, monkeypatch, settings, releases, limit):
+    monkeypatch.setattr("kontiki._dispatch._LIMIT_SECONDS", limit)
+    client.create_queue(name, settings=settings)
+    client.send_batch(name, list("abc"))
+    for _ in range(releases):
+        for message in client.receive(name, max_messages=3):
+            client.release(message)
+    client.send(name, "new")
+    started = threading.Barrier(5)
+    with client.worker(name, lambda _: started.wait(20), concurrency=4):
+        started.wait(20)
 
 
 def test_a_worker_stops_at_an_error_that_a_retry_cannot_fix(client, name):

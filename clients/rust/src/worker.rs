@@ -4,7 +4,9 @@
 //! * `scheduler`: decides which message starts next, preserving FIFO order
 //! * `settler`: settles messages and extends leases
 //! * `leases`: tracks when each lease expires
+//! * `last_attempts`: keeps a crashing message from failing the others
 
+mod last_attempts;
 mod leases;
 mod scheduler;
 mod settler;
@@ -12,7 +14,6 @@ mod settler;
 use std::any::Any;
 use std::future::{self, Future};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::str::FromStr;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -22,6 +23,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use self::last_attempts::LastAttempts;
 use self::leases::Leases;
 use self::scheduler::Scheduler;
 use self::settler::Settler;
@@ -182,9 +184,9 @@ impl Client {
     /// disconnected) is not processed.
     ///
     /// Errors from receiving and settling are logged and retried. If the handler panics, its
-    /// message is redelivered with a [`Failure`] of the class `panic`. A worker holds one message
-    /// at a time that is on its last attempt, so that one that crashes the process does not make
-    /// dead letters of the others.
+    /// message is redelivered with a [`Failure`] of the class `panic`. For up to 3 seconds a
+    /// minute, a worker holds only one message that is on its last attempt, so that one that
+    /// crashes the process does not make dead letters of the others.
     ///
     /// # Errors
     /// Returns INVALID if an option is out of range, and NOT_FOUND if the queue does not exist or
@@ -210,16 +212,16 @@ impl Client {
         let (client, last) = (self, LastAttempts::default());
         let mut state =
             Worker { client, queue, options, leases, leased, verdicts, tasks, scheduler, last };
-        let mut receiving: Option<ReceiveFuture> = None;
-        let mut not_before = Instant::now();
+        let (mut receiving, mut not_before) = (None::<ReceiveFuture>, Instant::now());
         let done = loop {
             state.start_ready(&work);
             state.release_skipped().await;
             if *stop.borrow() {
                 break Ok(());
             }
-            let capacity = state.capacity();
-            let may_receive = Instant::now() >= not_before;
+            let capacity = state.scheduler.capacity(state.options.concurrency);
+            let receive_at = state.receive_at(not_before);
+            let may_receive = Instant::now() >= receive_at;
             if receiving.is_none() && capacity > 0 && may_receive {
                 receiving = Some(self.start_receive(queue, capacity, &state.options));
             }
@@ -244,7 +246,7 @@ impl Client {
                         // a panic in a destructor.
                         Err(error) => state.scheduler.on_finished(error.id(), false),
                     },
-                () = tokio::time::sleep_until(not_before), if !may_receive => {}
+                () = tokio::time::sleep_until(receive_at), if !may_receive => {}
                 () = stopped(&mut stop) => break Ok(()),
             }
         };
@@ -273,15 +275,13 @@ impl Client {
         Box::pin(async move { admin.receive(request).await })
     }
 
-    /// Returns a setting of the queue, or `None` if the lookup fails.
-    async fn setting<T: FromStr + Default>(&self, queue: &str, name: &str) -> Option<T> {
+    /// Returns the queue's description, or `None` if the lookup fails.
+    async fn queue_description(&self, queue: &str) -> Option<v1::DescribeQueueResponse> {
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
         match self.admin().describe_queue(request).await {
-            Ok(description) => Some(
-                description.settings.get(name).and_then(|it| it.parse().ok()).unwrap_or_default(),
-            ),
+            Ok(description) => Some(description),
             Err(error) => {
-                tracing::debug!(%queue, %error, name, "failed to read a setting of the queue");
+                tracing::debug!(%queue, %error, "failed to read the settings of the queue");
                 None
             }
         }
@@ -303,27 +303,14 @@ struct Worker<'a> {
     last: LastAttempts,
 }
 
-/// Limits a worker to one message on its last attempt. A crash uses up the attempts of all leased
-/// messages, so they reach their last one together.
-#[derive(Default)]
-struct LastAttempts {
-    /// The queue's `attempts_max`, once a redelivery has needed it.
-    attempts_max: Option<u32>,
-    /// The receipt of the latest such message.
-    receipt: String,
-    /// Set if the last receive had a further one. Receives resume with fewer tasks than this.
-    paused_at: Option<usize>,
-}
-
 impl Worker<'_> {
     fn retry_delay(&self) -> Duration {
         Duration::from_millis(self.options.retry_ms)
     }
 
-    /// Returns how many more messages to receive.
-    fn capacity(&self) -> usize {
-        let is_paused = self.last.paused_at.is_some_and(|tasks| self.tasks.len() >= tasks.max(1));
-        if is_paused { 0 } else { self.scheduler.capacity(self.options.concurrency) }
+    /// Returns the earliest time of the next receive.
+    fn receive_at(&self, not_before: Instant) -> Instant {
+        self.last.paused_until(self.tasks.len()).map_or(not_before, |until| until.max(not_before))
     }
 
     /// Starts the handler for every message that is ready.
@@ -369,27 +356,24 @@ impl Worker<'_> {
         }
         Box::pin(self.limit_last_attempts(&mut messages)).await;
         if messages.len() > 1 && !self.scheduler.knows_order() {
-            self.scheduler.set_ordered(self.client.setting(self.queue, "fifo").await);
+            let queue = self.client.queue_description(self.queue).await;
+            let is_fifo = queue.map(|it| it.settings.get("fifo").is_some_and(|it| it == "true"));
+            self.scheduler.set_ordered(is_fifo);
         }
         self.scheduler.enqueue(messages);
     }
 
     /// Releases the messages from a second last attempt on, before a handler can crash.
     async fn limit_last_attempts(&mut self, messages: &mut Vec<v1::IncomingMessage>) {
-        if self.last.attempts_max.is_none() && messages.iter().any(|it| it.deliveries > 1) {
-            self.last.attempts_max = self.client.setting(self.queue, "attempts_max").await;
+        if self.last.needs_settings(messages)
+            && let Some(queue) = self.client.queue_description(self.queue).await
+        {
+            self.last.configure(&queue);
         }
-        self.last.paused_at = None;
-        let Some(max) = self.last.attempts_max.filter(|max| *max > 1) else { return };
-        let mut is_held = self.leases.is_held(&self.last.receipt);
-        let surplus = messages.iter().position(|it| {
-            if it.deliveries >= max && !is_held {
-                self.last.receipt.clone_from(&it.receipt);
-            }
-            it.deliveries >= max && std::mem::replace(&mut is_held, true)
-        });
-        let Some(kept) = surplus else { return };
-        let receipts: Vec<String> = messages.drain(kept..).map(|it| it.receipt).collect();
+        let receipts = self.last.take_surplus(messages, &self.leases, self.tasks.len());
+        if receipts.is_empty() {
+            return;
+        }
         let request = settler::release(self.queue.to_owned(), receipts.clone(), None);
         let has_failed = self.client.admin().release(request).await.is_err();
         if has_failed {
@@ -398,7 +382,6 @@ impl Worker<'_> {
                 let _ = self.verdicts.send(Settlement::unprocessed(receipt)).await;
             }
         }
-        self.last.paused_at = Some(self.tasks.len() + kept.min(1));
     }
 }
 

@@ -384,3 +384,25 @@ async fn a_second_last_attempt_is_released_before_the_first_starts() {
     let summary = server.work(WorkerOptions::default(), "acknowledge again-1", work).await;
     assert_eq!((summary.acknowledged, summary.retried), (2, 0));
 }
+
+#[tokio::test]
+async fn a_slow_last_attempt_does_not_stop_the_other_messages() {
+    let server = FakeServer::start().await;
+    server.send(&["again-1", "again-2"]);
+    let work = |message: v1::IncomingMessage| {
+        let (node, is_slow) = (server.node.clone(), text(message) == "again-1");
+        if is_slow {
+            // The fake does not requeue a released message.
+            server.send(&["again-2", "new"]);
+        }
+        async move {
+            if is_slow {
+                node.wait_for_event("acknowledge again-2").await;
+                node.wait_for_event("acknowledge new").await;
+            }
+            Verdict::Acknowledge
+        }
+    };
+    let summary = server.work(WorkerOptions::default(), "acknowledge again-1", work).await;
+    assert_eq!(summary.acknowledged, 3);
+}

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import math
 import threading
+import time
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
@@ -22,6 +24,9 @@ from kontiki.v1 import queue_pb2 as pb
 _RECEIVE_SECONDS = 0.5
 _MESSAGES_PER_CALL = 1000
 _NAME_BYTES_MAX = 64
+# `_limit_last_attempts` applies for this long, once in each interval.
+_LIMIT_SECONDS = 3
+_LIMIT_INTERVAL_SECONDS = 60
 # A shutdown waits this long for the usual settlements, and then as long for `_abandon`.
 SHUTDOWN_SECONDS = CLEANUP_SECONDS / 2
 
@@ -76,6 +81,8 @@ class BaseWorker(ABC):
         self._lease = to_ms(lease) / 1000
         self._is_fifo = False
         self._attempts_max = 0
+        self._counts_failures = False
+        self._limited_since = -math.inf
         # Whether the last receive was cut short by `_limit_last_attempts`.
         self._has_surplus = False
         self._changed = connection.runtime.condition()
@@ -104,6 +111,7 @@ class BaseWorker(ABC):
         self._lease = self._lease or int(settings["lease_ms"]) / 1000
         self._is_fifo = settings.get("fifo") == "true"
         self._attempts_max = int(settings["attempts_max"])
+        self._counts_failures = settings.get("attempts_counted") == "failures"
 
     @contextlib.contextmanager
     def _extending_leases(
@@ -119,18 +127,29 @@ class BaseWorker(ABC):
             finished.set()
 
     def _free(self) -> int:
-        is_paused = self._has_surplus and any(map(self._is_last, self._held.copy().values()))
+        is_paused = self._has_surplus and self._is_limited() and self._holds_last()
         return 0 if is_paused else self._concurrency - len(self._held)
 
+    def _is_limited(self) -> bool:
+        return time.monotonic() - self._limited_since < _LIMIT_SECONDS
+
+    def _holds_last(self) -> bool:
+        return any(map(self._is_last, self._held.copy().values()))
+
     def _is_last(self, message: Message) -> bool:
-        return 1 < self._attempts_max <= message.deliveries
+        attempt = message.failures + 1 if self._counts_failures else message.deliveries
+        return 1 < self._attempts_max <= attempt
 
     async def _limit_last_attempts(self, received: list[Message]) -> list[Message]:
         """Keeps one last attempt at most. A message that crashes the process uses up the attempts
-        of all that are leased with it, so they would become dead letters together."""
-        allowed = 0 if any(map(self._is_last, self._held.copy().values())) else 1
+        of all that are leased with it, so they would become dead letters together. Those whose
+        handlers failed look the same and need the concurrency, so the limit is brief."""
+        allowed = 0 if self._holds_last() else 1
         surplus = [at for at, it in enumerate(received) if self._is_last(it)][allowed:]
-        self._has_surplus, end = bool(surplus), min(surplus, default=len(received))
+        if surplus and time.monotonic() - self._limited_since >= _LIMIT_INTERVAL_SECONDS:
+            self._limited_since = time.monotonic()
+        self._has_surplus = bool(surplus) and self._is_limited()
+        end = surplus[0] if self._has_surplus else len(received)
         await self._release(received[end:])
         return received[:end]
 
