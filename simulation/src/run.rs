@@ -79,7 +79,7 @@ pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evide
     }
     crate::cluster::capture_logs(trace.clone());
     let mut run = Run::new(spec.params.clone(), trace.clone());
-    let failed_phase = run.run_phases(spec, announce).err();
+    let failed_phase = run.run_phases(spec, announce).err().map(|it| run.attribute(it));
     let violation = failed_phase.or_else(|| check::first_violation(&run.evidence));
     let (hash, events) = trace.hash();
     let operations = counts::operations(&run.evidence);
@@ -158,6 +158,7 @@ impl Run {
 
     fn run_phases(&mut self, spec: &Spec, announce: fn(&Plan)) -> Result<(), Violation> {
         self.evidence.begun_ms = i64::try_from(EPOCH_S * 1_000).expect("the epoch fits in i64");
+        self.await_founding()?;
         self.bootstrap()?;
         self.prepare_upgrade()?;
         self.add_clients();

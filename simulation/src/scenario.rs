@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use kontiki_broker::cluster::Options as ClusterOptions;
 use kontiki_state::catalog::TEXT_BYTES_MAX;
 use serde::Deserialize;
 
@@ -17,7 +18,7 @@ pub struct ScenarioFile {
     pub(crate) nodes: u32,
     pub(crate) duration_ms: u64,
     round_trip_ms: Option<u64>,
-    pub(crate) sync_ms: Option<u64>,
+    sync_ms: Option<u64>,
     #[serde(default)]
     zones: BTreeMap<String, Vec<u32>>,
     #[serde(default)]
@@ -25,7 +26,7 @@ pub struct ScenarioFile {
     #[serde(default)]
     pub(crate) faults: Vec<FaultEntry>,
     #[serde(default)]
-    pub(crate) cluster: kontiki_broker::cluster::Options,
+    pub(crate) cluster: ClusterOptions,
     #[serde(default)]
     pub(crate) raft: kontiki_raft::Options,
     #[serde(default)]
@@ -74,7 +75,11 @@ type Invalid = (String, String);
 
 /// The clients' timeouts and leases allow no longer round trips.
 const ROUND_TRIP_MS: RangeInclusive<u64> = 0..=400;
-const SYNC_MS: RangeInclusive<u64> = 0..=10_000;
+/// Nor do they allow longer syncs, which also apply while the data is read back.
+const SYNC_MS: RangeInclusive<u64> = 0..=250;
+const SLOW_SYNC_MS_MAX: u64 = 10_000;
+/// The longest round trip that works without `raft.round_trip_ms_max`.
+const LOCAL_ROUND_TRIP_MS: u64 = 100;
 /// A pause needs memory in proportion to its duration.
 const PAUSE_MS_MAX: u64 = 10_000;
 
@@ -104,6 +109,30 @@ impl ScenarioFile {
         Some(Duration::from_millis(link.map(|it| it.round_trip_ms).or(self.round_trip_ms)?) / 2)
     }
 
+    /// Returns the duration of a sync on a disk without a fault.
+    pub(crate) fn sync_ms(&self) -> u64 {
+        self.sync_ms.unwrap_or(2)
+    }
+
+    /// Returns advice for a cluster that did not start; `None` if nothing here can be the cause.
+    pub(crate) fn founding_advice(&self) -> Option<String> {
+        let pairs = (1..=self.nodes).flat_map(|one| (1..one).map(move |other| (one, other)));
+        let latency = pairs.filter_map(|(one, other)| self.latency(one, other)).max();
+        let ms = (latency.unwrap_or_default() * 2).as_millis();
+        let round_trip_ms_max = self.raft.round_trip_ms_max;
+        if ms > u128::from(round_trip_ms_max.max(LOCAL_ROUND_TRIP_MS)) {
+            return Some(format!("Round trips of {ms} ms need raft.round_trip_ms_max = {ms}."));
+        }
+        let (shards, replication_factor) = (self.cluster.shards, self.cluster.replication_factor);
+        let cluster = ClusterOptions { shards, replication_factor, ..ClusterOptions::default() };
+        let raft = kontiki_raft::Options { round_trip_ms_max, ..kontiki_raft::Options::default() };
+        let has_defaults = self.cluster == cluster
+            && self.raft == raft
+            && self.broker == kontiki_broker::Options::default();
+        let advice = "The file's settings may be the cause: compare with a run without them.";
+        (!has_defaults).then(|| advice.to_owned())
+    }
+
     /// Returns a group for each node and zone that a fault names.
     pub(crate) fn targets(&self, fault: &FaultEntry) -> Vec<Vec<u32>> {
         let zones = fault.zones.iter().map(|zone| self.zones[zone].clone());
@@ -119,7 +148,7 @@ impl ScenarioFile {
         in_range("nodes", self.nodes.into(), 1..=9)?;
         in_range("duration_ms", self.duration_ms, 1_000..=600_000)?;
         in_range("round_trip_ms", self.round_trip_ms.unwrap_or(0), ROUND_TRIP_MS)?;
-        in_range("sync_ms", self.sync_ms.unwrap_or(0), SYNC_MS)?;
+        in_range("sync_ms", self.sync_ms(), SYNC_MS)?;
         in_range("cluster.shards", self.cluster.shards.into(), 1..=32)?;
         let cluster = self.cluster.validate();
         cluster.or_else(|it| in_range(it.field, it.value, it.low..=it.high))?;
@@ -175,7 +204,8 @@ impl ScenarioFile {
         in_range(&key("leader_of_shard"), shard.into(), 0..=self.cluster.shards.into())?;
         let is_slow = *kind == Effect::SlowDisk;
         require(sync_ms.is_some() == is_slow, &key("sync_ms"), "must be set for slow-disk only")?;
-        in_range(&key("sync_ms"), sync_ms.unwrap_or(0), SYNC_MS)?;
+        let usual_ms = self.sync_ms();
+        in_range(&key("sync_ms"), sync_ms.unwrap_or(usual_ms), usual_ms..=SLOW_SYNC_MS_MAX)?;
         let targets = self.targets(fault);
         let has_others = targets.concat().len().max(1) < self.nodes as usize;
         require(*kind != Effect::Partition || has_others, path, "must leave out some node")?;

@@ -161,8 +161,27 @@ fn scenario_settings_decide_the_pause() {
 fn scenario_whose_cluster_cannot_start_is_no_bug() {
     let text = "nodes = 2\nduration_ms = 1000\ncluster.founding_wait_ms = '10min'";
     let text = run_scenario(&scenario_file("no-start", text), "--output=human", 1);
-    assert!(text.contains("did not start with these settings"), "{text}");
+    assert!(text.contains("did not start within"), "{text}");
+    assert!(text.contains("settings may be the cause") && !text.contains("Round trips"), "{text}");
     assert!(!text.contains("guarantees held") && !text.contains("broken"), "{text}");
+}
+
+#[test]
+fn scenario_waits_for_a_cluster_that_starts_slowly() {
+    let text = "nodes = 2\nduration_ms = 3000\ncluster.founding_wait_ms = '35s'";
+    assert!(passed_report(&scenario_file("slow-start", text)).begin_ms > 35_000);
+}
+
+#[test]
+fn scenario_disk_is_as_slow_as_its_slowest_fault() {
+    let text = r#"nodes = 1
+        duration_ms = "5s"
+        faults = [
+            { kind = "slow-disk", nodes = [1], sync_ms = 1000, at_ms = "1s" },
+            { kind = "slow-disk", nodes = [1], sync_ms = 5, at_ms = "1s" },
+        ]"#;
+    let report = passed_report(&scenario_file("slow-disks", text));
+    assert!(report.write_pause_ms >= 1_000, "{report:?}");
 }
 
 #[test]

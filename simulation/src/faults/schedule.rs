@@ -1,5 +1,9 @@
 //! The faults of a scenario file. They ignore the fault budget, and may overlap on a node.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
 use super::{Fault, FaultState, ScheduledFault};
 use crate::cluster::{Cluster, StopMode, host};
 use crate::entropy::derive_seed;
@@ -11,6 +15,7 @@ use crate::scenario::{Effect, FaultEntry};
 /// Plans the faults of a schedule that begins at `from`.
 pub(super) fn plan(params: &SeedParams, from: Ms) -> Vec<ScheduledFault> {
     let Some(file) = &params.file else { return Vec::new() };
+    let disk_faults = DiskFaults::default();
     let faults = file.faults.iter().enumerate().map(|(number, entry)| {
         let (at, name) = (from + entry.at_ms, <&str>::from(entry.kind).to_owned());
         let until = at + file.fault_ms(entry);
@@ -20,6 +25,7 @@ pub(super) fn plan(params: &SeedParams, from: Ms) -> Vec<ScheduledFault> {
                 entry: entry.clone(),
                 targets: file.targets(entry),
                 until,
+                disk_faults: Rc::clone(&disk_faults),
             }),
             is_exclusive: false,
             state: FaultState::Pending,
@@ -28,11 +34,25 @@ pub(super) fn plan(params: &SeedParams, from: Ms) -> Vec<ScheduledFault> {
     faults.collect()
 }
 
+/// The `sync_ms` of each active disk fault, by its node and number; `None` for a stall.
+type DiskFaults = Rc<RefCell<BTreeMap<(u32, usize), Option<u64>>>>;
+
 struct FileFault {
     entry: FaultEntry,
     /// A group of nodes for each target.
     targets: Vec<Vec<u32>>,
     until: Ms,
+    disk_faults: DiskFaults,
+}
+
+impl FileFault {
+    /// Gives a node's disk the combined effect of its active faults.
+    fn update_disk(&self, cluster: &Cluster, node: u32) {
+        let faults = self.disk_faults.borrow();
+        let active = || faults.range((node, 0)..=(node, usize::MAX)).map(|(_, sync_ms)| *sync_ms);
+        cluster.nodes[&node].set_stalled(active().any(|sync_ms| sync_ms.is_none()));
+        cluster.nodes[&node].set_sync_ms(active().flatten().fold(cluster.params.sync_ms, u64::max));
+    }
 }
 
 impl Fault for FileFault {
@@ -52,6 +72,10 @@ impl Fault for FileFault {
                 cluster.cut(&host(node), &host(other), number);
                 cluster.cut(&host(other), &host(node), number);
             }
+            if matches!(kind, Effect::DiskStall | Effect::SlowDisk) {
+                self.disk_faults.borrow_mut().insert((node, number), self.entry.sync_ms);
+                self.update_disk(cluster, node);
+            }
             match kind {
                 Effect::Crash => cluster.stop(node, StopMode::Killed),
                 Effect::PowerLoss => cluster.stop(node, StopMode::PowerLoss { seed }),
@@ -65,16 +89,12 @@ impl Fault for FileFault {
     /// Renews the effect, which the end of an overlapping fault may have undone.
     fn tick(&mut self, cluster: &mut Cluster, number: usize) {
         for &node in self.targets.iter().flatten() {
-            if let Some(sync_ms) = self.entry.sync_ms {
-                cluster.nodes[&node].set_sync_ms(sync_ms);
-            }
             let remaining_ms = self.until - cluster.now();
             match self.entry.kind {
                 Effect::Crash | Effect::PowerLoss => cluster.start_at(node, Ms::MAX),
                 // It fails for a node that is stopped or paused already.
                 Effect::Pause => drop(cluster.pause(node, remaining_ms, number)),
-                Effect::DiskStall => cluster.nodes[&node].set_stalled(true),
-                Effect::Partition | Effect::CutLink | Effect::SlowDisk => {}
+                Effect::Partition | Effect::CutLink | Effect::DiskStall | Effect::SlowDisk => {}
             }
         }
     }
@@ -87,8 +107,10 @@ impl Fault for FileFault {
                 Effect::Crash | Effect::PowerLoss => cluster.start_at(node, start),
                 Effect::Pause => cluster.resume(number),
                 Effect::Partition | Effect::CutLink => cluster.heal_links(number),
-                Effect::DiskStall => cluster.nodes[&node].set_stalled(false),
-                Effect::SlowDisk => cluster.nodes[&node].set_sync_ms(cluster.params.sync_ms),
+                Effect::DiskStall | Effect::SlowDisk => {
+                    self.disk_faults.borrow_mut().remove(&(node, number));
+                    self.update_disk(cluster, node);
+                }
             }
         }
     }

@@ -22,7 +22,7 @@ impl SeedParams {
             latency_max: Duration::from_millis(1),
             keepalive_ms: (DEFAULT_KEEPALIVE_MS.0, DEFAULT_KEEPALIVE_MS.1.max(timeout_ms_min)),
             connect_timeout_ms: timeout_ms_min.max(2_000),
-            sync_ms: file.sync_ms.unwrap_or(2),
+            sync_ms: file.sync_ms(),
             segment_bytes: 2 << 20,
             raft: file.raft.clone(),
             broker: file.broker.clone(),

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 pub use super::describe::time;
 
+/// The failure of a cluster that did not start, for which its scenario file has a possible cause.
+pub const NOT_STARTED: &str = "not-started";
+
 /// The main checks that the clients of a scenario exercise.
 const GUARANTEES: &str = "one_leader_per_term same_state_at_same_index acknowledged_not_lost \
     no_duplicates producer_order nothing_uncommitted_read one_lease_at_a_time \

@@ -1,30 +1,54 @@
 //! The harness's part of a run of a scenario file: its schedule, and the pauses of writes.
 
-use super::{BOOTSTRAP_MS, POLL_MS, Run, violation_of};
+use super::{POLL_MS, Run, violation_of};
 use crate::check::{Probe, ReplicaEvent, Violation};
 use crate::cluster::LAG_MAX;
 use crate::history::{ClientId, Ms, Op};
-use crate::report::scenario::{ScenarioReport, time};
+use crate::report::scenario::{NOT_STARTED, ScenarioReport, time};
+use crate::scenario::ScenarioFile;
 use crate::trace::{Event, TimedEvent};
 
+/// Time limit for a new cluster to become healthy. Slow links and disks need most of a minute.
+const FOUNDING_MS: Ms = 180_000;
 /// Interval between two observations of the majorities.
 const OBSERVE_MS: Ms = 10;
 /// Shorter pauses are left out of the timeline.
 const LISTED_PAUSE_MS: Ms = 1_000;
 
 impl Run {
-    /// Waits for a healthy cluster, with which the schedule of a scenario file begins.
-    pub(super) fn prepare_schedule(&mut self) -> Result<(), Violation> {
-        let end = self.cluster.now() + BOOTSTRAP_MS;
-        while self.cluster.params.file.is_some() && self.schedule_begin.is_none() {
+    /// Waits until the cluster of a scenario file is healthy. The client that creates the topics
+    /// would give up on one that starts slowly.
+    pub(super) fn await_founding(&mut self) -> Result<(), Violation> {
+        let end = self.cluster.now() + FOUNDING_MS;
+        while self.cluster.params.file.is_some() {
             (0..POLL_MS).try_for_each(|_| self.step())?;
             let (problems, now) = (self.cluster.health_problems(LAG_MAX), self.cluster.now());
-            self.schedule_begin = problems.is_empty().then_some(now);
+            let has_leaders = (0..=self.cluster.shards).all(|it| self.cluster.leader(it).is_some());
+            if has_leaders && problems.is_empty() {
+                break;
+            }
             if now >= end {
-                return Err(violation_of("founding", problems.join("; "), now));
+                let (limit, problems) = (time(FOUNDING_MS), problems.join("; "));
+                let text = format!("the cluster did not start within {limit}: {problems}");
+                return Err(violation_of("founding", text, now));
             }
         }
         Ok(())
+    }
+
+    /// Waits for a healthy cluster, with which the schedule of a scenario file begins.
+    pub(super) fn prepare_schedule(&mut self) -> Result<(), Violation> {
+        self.await_founding()?;
+        self.schedule_begin = self.cluster.params.file.is_some().then_some(self.cluster.now());
+        Ok(())
+    }
+
+    /// Attributes a failed start to the scenario file, if that has a possible cause.
+    pub(super) fn attribute(&self, violation: Violation) -> Violation {
+        let file = self.cluster.params.file.as_ref().filter(|_| violation.check == "founding");
+        let Some(advice) = file.and_then(ScenarioFile::founding_advice) else { return violation };
+        let text = format!("{}\n{advice}", violation.text);
+        Violation { check: NOT_STARTED.to_owned(), text, ..violation }
     }
 
     pub(super) fn run_schedule(&mut self) -> Result<(), Violation> {

@@ -2,19 +2,17 @@
 
 use super::terminal;
 use crate::report::RunResult;
+use crate::report::scenario::NOT_STARTED;
 
 /// Describes a failure that results from the scenario, and so needs no analysis as a bug.
 pub(super) fn explanation(run: &RunResult) -> Option<String> {
     let failure = run.failure()?;
-    let advice = if failure == "founding" {
-        "The cluster did not start with these settings. Round trips above 100 ms need \
-         raft.round_trip_ms_max."
-    } else if failure.starts_with("killed after the timeout") {
-        "Raise --seed-timeout, or simulate fewer nodes, shards or seconds."
-    } else {
-        return None;
-    };
-    Some(format!("FAILED: {}\n{advice}", run.violation.as_ref().map_or(&failure, |it| &it.text)))
+    if failure.starts_with("killed after the timeout") {
+        let advice = "Raise --seed-timeout, or simulate fewer nodes, shards or seconds.";
+        return Some(format!("FAILED: {failure}\n{advice}"));
+    }
+    let violation = run.violation.as_ref().filter(|it| it.check == NOT_STARTED)?;
+    Some(format!("FAILED: {}", violation.text))
 }
 
 /// Orders runs by a bug, then by another failure, then by the longest pause.

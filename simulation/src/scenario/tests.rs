@@ -38,6 +38,16 @@ fn a_link_replaces_the_round_trip_between_its_zones() {
 }
 
 #[test]
+fn a_failed_start_is_attributed_to_the_file_only_if_it_has_a_cause() {
+    let advice = |rest: &str| parse(rest).unwrap().founding_advice();
+    let far = "[[links]]\nzones = [\"a\", \"c\"]\nround_trip_ms = 301\n";
+    assert_eq!(advice("cluster.shards = 2\n"), None);
+    assert_eq!(advice(&format!("raft.round_trip_ms_max = 301\n{far}")), None);
+    assert!(advice(far).unwrap().contains("raft.round_trip_ms_max = 301"));
+    assert!(advice("broker.route.timeout_ms = 100\n").unwrap().contains("may be the cause"));
+}
+
+#[test]
 fn settings_without_effect_are_refused() {
     for (section, key) in [
         ("node", "rack"),
@@ -66,6 +76,7 @@ fn invalid_settings_are_reported_with_their_line() {
         ("[cluster]\nshards = 33\n", 8, "must be 1 to 32"),
         ("[cluster]\nreplication_factor = 0\n", 8, "cluster.replication_factor = 0"),
         ("[broker.route]\ntimeout_ms = 1\n", 8, "broker.route.timeout_ms = 1"),
+        ("sync_ms = \"1s\"\n", 7, "must be 0 to 250"),
         ("zones.d = [5]\n", 7, "must be 1 to 4"),
         ("zones.d = [4]\n", 7, "node 4"),
         ("zones.d = []\n", 7, "and a node"),
@@ -90,6 +101,7 @@ fn invalid_faults_are_reported_with_their_line() {
         ("crash", "nodes = [1]\nduration_ms = \"30s\"", 15, "must be 1 to 29000"),
         ("crash", "nodes = [1]\nsync_ms = 5", 15, "slow-disk"),
         ("slow-disk", "nodes = [1]", 11, "sync_ms"),
+        ("slow-disk", "nodes = [1]\nsync_ms = 1", 15, "must be 2 to 10000"),
         ("pause", "nodes = [1]", 11, "must be 1 to 10000"),
         ("partition", "nodes = [1, 2, 3, 4]", 11, "leave out"),
         ("cut-link", "zones = [\"a\"]", 11, "two nodes or zones"),
