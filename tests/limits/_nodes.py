@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import shutil
 import threading
 import time
@@ -26,6 +27,7 @@ TIMEOUT_S = 1800
 RETRYABLE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED)
 # Enough for each data shard to have one.
 PROBE_PARTITIONS = 8
+CGROUPS = Path("/sys/fs/cgroup")
 
 # The results of one size, by description.
 Column = dict[str, float]
@@ -37,8 +39,28 @@ def seconds(action: Callable[[], object]) -> float:
     return time.perf_counter() - started
 
 
+def memory_cgroup(name: str, limit_mib: int) -> Path:
+    """Creates a cgroup with a container's memory limit, which includes the page cache."""
+    is_unified = (CGROUPS / "cgroup.controllers").exists()
+    parent, file = ("", "memory.max") if is_unified else ("memory", "memory.limit_in_bytes")
+    group = CGROUPS / parent / name
+    try:
+        group.mkdir()
+        (group / file).write_text(str(limit_mib << 20))
+    except OSError as error:
+        with suppress(OSError):
+            group.rmdir()
+        raise SystemExit(f"--limit-mib needs root, and the memory controller: {error}") from None
+    return group
+
+
+def has_killed(group: Path) -> bool:
+    files = (group / it for it in ("memory.events", "memory.oom_control"))
+    return any(re.search(r"oom_kill [1-9]", it.read_text()) for it in files if it.exists())
+
+
 class Nodes(ServerCluster):
-    """With `limit_mib`, a node is killed when its anonymous memory exceeds that limit."""
+    """With `limit_mib`, each node runs in its own cgroup with that memory limit."""
 
     checks_losses = False
 
@@ -47,14 +69,12 @@ class Nodes(ServerCluster):
         file.touch(0o600)
         file.write_text(f"{USER}:{PASSWORD}")
         settings = ["access.enabled=true", f"access.administrator_file={file}"]
-        if limit_mib:
-            # A node derives this budget from the limit of its container.
-            settings.append(f"broker.memory.client_bytes_max={(limit_mib << 20) // 4}")
         super().__init__(folder, *settings, off=["registry", "kurrentdb", "sqs"])
         self.login = {"KONTIKI_USER": USER, "KONTIKI_PASSWORD": PASSWORD}
         self.limit_mib = limit_mib
         self.peak_mib = 0.0
         self.exceeded = False
+        self.cgroups: dict[int, Path] = {}
         self.channels: dict[int, grpc.Channel] = {}
         self.closed = threading.Event()
 
@@ -63,6 +83,16 @@ class Nodes(ServerCluster):
         threading.Thread(target=self.watch_memory, daemon=True).start()
         self.wait_until_healthy()
         self.create_topic("probe", PROBE_PARTITIONS)
+
+    def server_command(self, node: int) -> list[str]:
+        command = super().server_command(node)
+        if not self.limit_mib:
+            return command
+        if node not in self.cgroups:
+            self.cgroups[node] = memory_cgroup(f"{self.folder.name}-{node}", self.limit_mib)
+        # Memory that a process has before it joins a cgroup would not count.
+        members = self.cgroups[node] / "cgroup.procs"
+        return ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(members), *command]
 
     def start_node(self, node: int) -> None:
         super().start_node(node)
@@ -86,18 +116,20 @@ class Nodes(ServerCluster):
 
     def close(self) -> None:
         self.closed.set()
-        super().close()
+        try:
+            super().close()
+        finally:
+            while self.cgroups:
+                group = self.cgroups.popitem()[1]
+                self.exceeded |= has_killed(group)
+                group.rmdir()
 
     def watch_memory(self) -> None:
         while not self.closed.wait(0.05):
             for program in list(self.running.values()):
                 # The process may have ended.
                 with suppress(OSError, IndexError):
-                    used = anonymous_mib([program.process.pid])
-                    self.peak_mib = max(self.peak_mib, used)
-                    if 0 < self.limit_mib < used:
-                        self.exceeded = True
-                        program.process.kill()
+                    self.peak_mib = max(self.peak_mib, anonymous_mib([program.process.pid]))
 
     def pids(self) -> list[int]:
         return [it.process.pid for it in self.running.values()]

@@ -73,7 +73,7 @@ def main() -> None:
         type=int,
         default=0,
         metavar="N",
-        help="kill a node that uses more memory; the Helm chart's default is 1024 (no limit)",
+        help="limit each node's memory with a cgroup; the Helm chart's default is 1024 (no limit)",
     )
     options = parser.parse_intermixed_args()
     if unknown := set(options.parts) - set(PARTS):
