@@ -33,7 +33,7 @@ pub struct Options {
     /// stops reading the stream; one request is always allowed. 64 KiB ..= 1 GiB; default 16 MiB.
     pub stream_unanswered_bytes_max: usize,
     /// Maximum number of concurrent calls on one connection; the client queues further calls. The
-    /// default is lowered to one call per 256 KiB of `broker.memory.client_bytes_max`, but not
+    /// value 4,096 is lowered to one call per 256 KiB of `broker.memory.client_bytes_max`, but not
     /// below 256. At least 1; default 4,096.
     pub streams_max: u32,
     /// Maximum encoded size of a response or stream message, even if the request asks for more; the

@@ -236,7 +236,7 @@ async fn lease(
         let reply = reading.node.call_queue(shard, again, Vec::new(), reading.deadline).await?;
         let Reply::Acquired(mut granted) = reply else { return Err(unexpected_reply(&reply)) };
         if let Some(grants) = granted.pop().filter(|grants| !grants.is_empty()) {
-            return Ok(LeaseGuard::new(reading.node, shard, queue, grants));
+            return Ok(LeaseGuard::new(reading.node, shard, queue, grants).of_retry());
         }
     }
     let mut pending = admit(queues, reading, receive, until).await?;

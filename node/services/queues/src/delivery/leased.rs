@@ -26,6 +26,7 @@ pub(crate) struct LeaseGuard {
     shard: ShardId,
     queue: PartitionId,
     grants: Vec<Grant>,
+    is_retry: bool,
 }
 
 impl LeaseGuard {
@@ -35,7 +36,13 @@ impl LeaseGuard {
         queue: PartitionId,
         grants: Vec<Grant>,
     ) -> Self {
-        Self { node: Arc::clone(node), shard, queue, grants }
+        Self { node: Arc::clone(node), shard, queue, grants, is_retry: false }
+    }
+
+    /// Marks the guard as that of a retry, which may return the leases that it has reacquired.
+    pub(crate) fn of_retry(mut self) -> Self {
+        self.is_retry = true;
+        self
     }
 
     pub(crate) fn grants(&self) -> &[Grant] {
@@ -46,7 +53,6 @@ impl LeaseGuard {
     /// available again.
     pub(crate) fn hand_over(mut self, is_delivered: impl Fn(&Grant) -> bool) {
         self.grants.retain(|grant| !is_delivered(grant));
-        self.release(Action::Return);
     }
 
     /// Leaves the first `count` messages leased.
@@ -76,22 +82,6 @@ impl LeaseGuard {
         Ok(())
     }
 
-    /// Ends the remaining leases in the background.
-    fn release(&mut self, action: Action) {
-        // Without a Tokio runtime the process is exiting, so leave the leases to expire.
-        if self.grants.is_empty() || Handle::try_current().is_err() {
-            return;
-        }
-        let (command, deadline) = (self.settle_all(action), self.node.default_deadline());
-        self.grants.clear();
-        let proposal = self.node.call_queue(self.shard, command, Vec::new(), deadline);
-        kontiki_shards::spawn_for_request(async move {
-            if let Err(error) = proposal.await {
-                tracing::debug!(%error, "failed to release leases; they will expire");
-            }
-        });
-    }
-
     fn settle_all(&self, action: Action) -> Command {
         let settlement =
             |grant: &Grant| Settlement { offset: grant.offset, lease: grant.lease, action };
@@ -108,9 +98,18 @@ impl fmt::Debug for LeaseGuard {
 
 impl Drop for LeaseGuard {
     fn drop(&mut self) {
-        if !self.grants.is_empty() {
-            let is_supported = self.node.supports(FeatureLevel::REACQUIRED_LEASES);
-            self.release(if is_supported { Action::Abandon } else { Action::Return });
+        // Without a Tokio runtime the process is exiting, so leave the leases to expire.
+        if self.grants.is_empty() || Handle::try_current().is_err() {
+            return;
         }
+        let abandons = !self.is_retry && self.node.supports(FeatureLevel::REACQUIRED_LEASES);
+        let command = self.settle_all(if abandons { Action::Abandon } else { Action::Return });
+        let deadline = self.node.default_deadline();
+        let proposal = self.node.call_queue(self.shard, command, Vec::new(), deadline);
+        kontiki_shards::spawn_for_request(async move {
+            if let Err(error) = proposal.await {
+                tracing::debug!(%error, "failed to release leases; they will expire");
+            }
+        });
     }
 }
