@@ -8,6 +8,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import HTTPConnection
 from pathlib import Path
@@ -208,12 +209,12 @@ class Nodes(ServerCluster):
         )
         self.call(self.method(topics_pb2_grpc.TopicsStub, "CreateTopic"), request)
 
-    def write_to_all_shards(self) -> None:
+    def write_to_all_shards(self, node: int = 0) -> None:
         records = log_pb2.RecordSet(records=[log_pb2.Record(value=b"x")])
         request = log_pb2.ProduceRequest()
         for partition in range(PROBE_PARTITIONS):
             request.partitions.add(topic="probe", partition=partition, records=records)
-        produce = self.method(log_pb2_grpc.LogStub, "Produce")
+        produce = self.method(log_pb2_grpc.LogStub, "Produce", node)
         wait_until(
             lambda: not any(it.HasField("error") for it in self.call(produce, request).results),
             "a write to each shard",
@@ -234,6 +235,22 @@ class Nodes(ServerCluster):
         used = cpu_seconds(self.pids()) - before
         column["CPU without clients, % of a core per node"] = 100 * used / elapsed / 3
         column["Memory of the largest node, MiB"] = max(anonymous_mib([it]) for it in self.pids())
+
+    def measure_response(self, column: Column, name: str, path: str) -> None:
+        """Reads a large management response, while another client writes through the same node."""
+        # The node that started last has the least freed memory, which would hide an increase.
+        node, program = list(self.running.items())[-1]
+        sizes = [anonymous_mib([program.process.pid])]
+        waits: list[float] = []
+        with ThreadPoolExecutor(1) as pool:
+            response = pool.submit(seconds, lambda: self.http("management", path, node))
+            while not waits or not response.done():
+                waits.append(seconds(lambda: self.write_to_all_shards(node)))
+                sizes.append(anonymous_mib([program.process.pid]))
+                time.sleep(0.02)
+        column[f"{name}, s"] = response.result()
+        column[f"{name}: added memory, MiB"] = max(sizes) - sizes[0]
+        column[f"{name}: longest write of another client, ms"] = 1000 * max(waits)
 
     def measure_faults(self, column: Column) -> None:
         self.wait_until_healthy()

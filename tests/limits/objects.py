@@ -208,3 +208,5 @@ def measure(nodes: Nodes, percents: tuple[float, float], column: Column) -> None
     nodes.measure_memory(column)
     nodes.measure_faults(column)
     nodes.measure_catalog_failover(column)
+    nodes.measure_response(column, "Export of all definitions", "/api/definitions")
+    nodes.measure_response(column, "List of all queues", "/api/queues?columns=name,messages")
