@@ -117,6 +117,8 @@ record Consumers(String addresses, String topic) {
                   .filter(it -> it.memberEpoch() == group.groupEpoch())
                   .filter(it -> !it.assignment().topicPartitions().isEmpty());
           if (ready.count() == members) {
+            // A fetch of an earlier assignment still waits, and would take another member's jobs.
+            Thread.sleep(1500);
             return;
           }
         } catch (ExecutionException error) {
