@@ -7,7 +7,7 @@ use kontiki_broker::FeatureLevel;
 use tokio::time::{sleep, timeout};
 
 use super::client::{Client, send};
-use super::node::TestNode;
+use super::node::{CREDIT_LEVELS, TestNode};
 
 /// Connects a consumer of `q`, and lets its first receive reach the queue.
 async fn worker(node: &TestNode, prefetch: u16, priority: i32) -> Client {
@@ -37,8 +37,9 @@ async fn received(client: &mut Client) -> Vec<usize> {
 
 #[tokio::test(start_paused = true)]
 async fn bursts_are_dealt_round_robin() {
-    for (count, prefetch) in [(3, 250), (10, 0)] {
-        let node = TestNode::start().await;
+    let cases = CREDIT_LEVELS.map(|level| [(level, 3, 250), (level, 10, 0)]);
+    for (level, count, prefetch) in cases.concat() {
+        let node = TestNode::at_level(level).await;
         let (mut publisher, mut workers) = (node.connect().await, Vec::new());
         for _ in 0..count {
             workers.push(worker(&node, prefetch, 0).await);
@@ -49,24 +50,27 @@ async fn bursts_are_dealt_round_robin() {
             sleep(Duration::from_secs(70)).await;
         }
         for (first, worker) in workers.iter_mut().enumerate() {
-            assert_eq!(received(worker).await, Vec::from_iter((first..60).step_by(count)));
+            let turns = Vec::from_iter((first..60).step_by(count));
+            assert_eq!(received(worker).await, turns, "level {level}");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lower_priority_gets_messages_only_while_the_higher_one_is_blocked() {
-    let node = TestNode::start().await;
-    let mut publisher = node.connect().await;
-    let (mut low, mut high) = (worker(&node, 0, -1).await, worker(&node, 10, 0).await);
-    publish(&mut publisher, 0..7).await;
-    assert_eq!(received(&mut high).await, Vec::from_iter(0..7));
-    // These acknowledgements arrive while a receive for the remaining three messages is pending.
-    send!(high, Basic, basic::Ack, multiple = true);
-    sleep(Duration::from_secs(5)).await;
-    publish(&mut publisher, 7..30).await;
-    assert_eq!(received(&mut high).await, Vec::from_iter(7..17));
-    assert_eq!(received(&mut low).await, Vec::from_iter(17..30));
+    for level in CREDIT_LEVELS {
+        let node = TestNode::at_level(level).await;
+        let mut publisher = node.connect().await;
+        let (mut low, mut high) = (worker(&node, 0, -1).await, worker(&node, 10, 0).await);
+        publish(&mut publisher, 0..7).await;
+        assert_eq!(received(&mut high).await, Vec::from_iter(0..7), "level {level}");
+        // These acknowledgements arrive while a receive for the other three messages is pending.
+        send!(high, Basic, basic::Ack, multiple = true);
+        sleep(Duration::from_secs(5)).await;
+        publish(&mut publisher, 7..30).await;
+        assert_eq!(received(&mut high).await, Vec::from_iter(7..17), "level {level}");
+        assert_eq!(received(&mut low).await, Vec::from_iter(17..30), "level {level}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

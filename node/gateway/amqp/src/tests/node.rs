@@ -13,6 +13,9 @@ use super::client::Client;
 use crate::{Gateway, Options, Registry, serve_connection};
 
 const BEGIN_MS: i64 = 1_800_000_000_000;
+/// Consumers poll at the first level, and hold standing credit at the second.
+pub(super) const CREDIT_LEVELS: [FeatureLevel; 2] =
+    [FeatureLevel(10), FeatureLevel::STANDING_CREDIT];
 
 pub(super) struct TestNode(pub(super) Arc<Gateway>, testing::TestNode);
 

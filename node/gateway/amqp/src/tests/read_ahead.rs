@@ -4,10 +4,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use amq_protocol::types::AMQPValue;
+use kontiki_broker::access;
 use tokio::time::{Instant, sleep};
 
 use super::client::{Client, Entries, recv, send};
 use super::node::TestNode;
+use crate::Options;
 
 const SLOW_SYNC: Duration = Duration::from_millis(20);
 
@@ -133,6 +135,40 @@ async fn deferred_acknowledgements_are_stored_without_further_traffic() {
     sleep(Duration::from_millis(50)).await;
     let queue = node.session().describe_queue("r").await.unwrap();
     assert_eq!((queue.available, queue.leased), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_acknowledgement_is_not_deferred_with_an_interval_of_zero() {
+    for (ack_interval_ms, leased) in [(0, 0), (10, 1)] {
+        let options = Options { ack_interval_ms, ..Options::default() };
+        let node = TestNode::with(options, access::Options::default()).await;
+        let (mut worker, _observer) = start(&node, 1, &[]).await;
+        let tag = work(&mut worker, 0..0).await;
+        send!(worker, Basic, basic::Ack, delivery_tag = tag);
+        sleep(Duration::from_millis(3)).await;
+        assert_eq!(node.session().describe_queue("r").await.unwrap().leased, leased);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_whose_credit_returns_steadily_reads_ahead_on_a_slow_disk() {
+    let node = TestNode::with_sync_time(SLOW_SYNC).await;
+    let mut worker = node.connect().await;
+    for number in 0..1_000 {
+        worker.publish("q", &[&number.to_string()]).await;
+    }
+    assert_eq!(worker.declare("q", &[]).await, 1_000);
+    worker.qos(10, false).await;
+    worker.consume("q", &[]).await;
+    let (mut tag, mut waits) = (work(&mut worker, 0..200).await, 0);
+    for number in 201..700 {
+        sleep(Duration::from_millis(1)).await;
+        let acked_at = Instant::now();
+        send!(worker, Basic, basic::Ack, delivery_tag = tag);
+        tag = work(&mut worker, number..number).await;
+        waits += u32::from(acked_at.elapsed() > Duration::from_millis(1));
+    }
+    assert_eq!(waits, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -31,10 +31,12 @@ pub(crate) use self::receiver::{Identity, ReceiveKind, ReceiveParams};
 use self::receiver::{Phase, Rank, Receiver, TURN_GRACE};
 use crate::consumers::DeliveryPlan;
 use crate::consumers::detached_error;
-use crate::limits::MESSAGES_MAX;
+use crate::limits::{MESSAGES_MAX, WAIT_MS_MAX};
 
 /// How long a queue still counts on a consumer after its last receive.
 const ABSENCE_MAX: Duration = Duration::from_secs(1);
+/// How long the rules for priorities apply after the arrival of a receive that has one.
+const PRIORITY_VALIDITY: Duration = Duration::from_millis(2 * WAIT_MS_MAX as u64);
 
 /// The state and the settings of a queue, as far as they determine its leases.
 #[derive(Debug, Clone, Default)]
@@ -91,7 +93,8 @@ pub(crate) struct Scheduler {
     exhausted_version: Option<u64>,
     /// Whether the last command left a receive without messages.
     was_short: bool,
-    has_priorities: bool,
+    /// Set while consumers may have different priorities.
+    priorities_until: Option<Instant>,
     /// A poll of this priority was served. Lower ones wait until then for it to be repeated.
     held_priority: Option<(i32, Instant)>,
     active_at: Option<Instant>,
@@ -107,7 +110,9 @@ impl Scheduler {
             Some(previous) => previous.turn,
             None => self.next_turn(),
         };
-        self.has_priorities |= params.priority != 0;
+        if params.priority != 0 {
+            self.priorities_until = Some(now + PRIORITY_VALIDITY);
+        }
         // The last command may have leased nothing only because of whose receives it served.
         self.exhausted_version.take_if(|_| self.queue.is_single_active);
         self.progress.admitted += 1;
@@ -304,6 +309,10 @@ impl Scheduler {
 
     fn is_observed(&self) -> bool {
         self.observed == Some(self.progress.admitted)
+    }
+
+    fn has_priorities(&self) -> bool {
+        self.priorities_until.is_some()
     }
 
     fn next_turn(&mut self) -> u64 {

@@ -85,6 +85,7 @@ impl Scheduler {
     pub(crate) fn next_command(&mut self, now: Instant) -> Option<LeaseCommand> {
         let observed = self.observed?;
         self.held_priority.take_if(|(_, until)| *until <= now);
+        self.priorities_until.take_if(|until| *until <= now);
         self.recheck_at = self.gathers_until().filter(|until| now < *until);
         self.finish_due(observed, |this, it| {
             it.is_dismissed || it.has_had_attempt(this.queue.cursor)
@@ -129,7 +130,7 @@ impl Scheduler {
     fn must_wait(&self) -> bool {
         let queue = &self.queue;
         // Each of these rules depends on the result of the previous command.
-        let is_serial = self.has_priorities
+        let is_serial = self.has_priorities()
             || queue.tracks_demand
             || queue.plan.at_most.is_some()
             || queue.is_single_active && (queue.plan.only.is_none() || !queue.is_stored);
@@ -168,7 +169,7 @@ impl Scheduler {
 
     /// Adds the messages beyond their credit that consumers may buffer from a deep backlog.
     fn add_read_ahead<'a>(&'a self, shares: &mut Vec<Share<'a>>, bounds: Bounds) {
-        let is_free = !self.has_priorities && self.queue.plan.at_most.is_none();
+        let is_free = !self.has_priorities() && self.queue.plan.at_most.is_none();
         let Some((reserve, leases)) = self.queue.read_ahead.filter(|_| is_free) else { return };
         let dealt: u64 = shares.iter().map(|share| share.count).sum();
         let spare = self.leasable().saturating_sub(dealt + reserve);
@@ -184,7 +185,8 @@ impl Scheduler {
         // They must fit in the response, even if they are above average size.
         let fitting = u64::from(bounds.unsent_max / 3).min(MESSAGES_MAX as u64);
         for Share { receiver, count, .. } in shares.iter_mut() {
-            if *count == receiver.credit() && receiver.requested == 0 {
+            // Credit remains only while nothing is being read ahead, but a refill has none.
+            if *count == receiver.credit() && (*count > 0 || receiver.requested == 0) {
                 let wanted = u64::from(receiver.params.read_ahead);
                 *count += wanted.min(each).min(fitting.saturating_sub(*count));
             }
@@ -244,7 +246,7 @@ impl Scheduler {
         // Such a poll also takes the messages that arrive before the command is applied.
         let is_greedy = params.kind == ReceiveKind::Greedy
             && self.queue.plan.at_most.is_none()
-            && !self.has_priorities
+            && !self.has_priorities()
             && share.count < LEASES_MAX.into();
         let max = if is_greedy { share.count.max(share.room) } else { share.count };
         let max = u32::try_from(max).expect("a share is at most one response");
@@ -325,7 +327,8 @@ impl Scheduler {
         });
         self.orphans.append(&mut grants);
         self.active_at = Some(now);
-        let held = served_poll.filter(|_| self.has_priorities).map(|it| (it, now + PRIORITY_GRACE));
+        let held =
+            served_poll.filter(|_| self.has_priorities()).map(|it| (it, now + PRIORITY_GRACE));
         self.held_priority = self.held_priority.max(held);
     }
 }

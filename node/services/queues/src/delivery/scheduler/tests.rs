@@ -258,6 +258,29 @@ fn a_poll_with_credit_keeps_its_turn_and_its_priority_briefly() {
 }
 
 #[test]
+fn a_poll_of_a_lower_priority_gets_only_what_exceeds_the_standing_credit() {
+    let mut fixture = Fixture::new();
+    let poll = fixture.admit(params("poller", ReceiveKind::Credited(9), -1, 9));
+    let high = fixture.stand(0, 3);
+    fixture.publish(5);
+    fixture.settle();
+    assert_eq!((fixture.got(high), fixture.got(poll)), (&[0, 1, 2][..], &[3, 4][..]));
+}
+
+#[test]
+fn commands_overlap_again_after_the_last_consumer_with_a_priority_has_left() {
+    for (wait_ms, commands) in [(60_000, 1), (120_000, 2)] {
+        let mut fixture = Fixture::new();
+        let visitor = fixture.stand(1, 0);
+        fixture.respond(visitor);
+        fixture.stand(0, 5);
+        fixture.wait(wait_ms);
+        (0..2).for_each(|_| fixture.publish(1));
+        assert_eq!(fixture.log.len(), 2 + commands, "after {wait_ms} ms");
+    }
+}
+
+#[test]
 fn nobody_waits_for_an_absent_consumer_if_there_are_enough_messages() {
     let mut fixture = Fixture::new();
     let poll = fixture.admit(params("poller", ReceiveKind::Credited(3), 0, 3));
@@ -316,6 +339,22 @@ fn a_standing_receive_ends_only_after_its_commands() {
     fixture.publish(1);
     fixture.settle();
     assert!(fixture.has_ended(id) && fixture.got(id) == [0]);
+}
+
+#[test]
+fn a_consumer_with_commands_in_flight_reads_ahead_once() {
+    let mut fixture = Fixture::new();
+    let (id, scheduler) = (fixture.stand(0, 0), &mut fixture.scheduler);
+    let read_ahead = Some((100, 5_000));
+    let queue = Observation { available: 999, read_ahead, unsent_max: 999, ..Default::default() };
+    scheduler.observe(queue, scheduler.progress());
+    for (limit, read_ahead, expected) in [(4, 0, Some(4)), (7, 20, Some(23)), (10, 20, None)] {
+        fixture.now += Duration::from_millis(2);
+        scheduler.grant(id, limit, 0, read_ahead);
+        assert_eq!(scheduler.next_command(fixture.now).map(|it| it.requests[0].max), expected);
+    }
+    scheduler.refill(id);
+    assert!(scheduler.next_command(fixture.now).is_none());
 }
 
 #[test]
