@@ -10,6 +10,7 @@ import traceback
 from pathlib import Path
 
 import client_checks
+import dispatch_upgrade
 import measurements
 import share_upgrade
 import upgrade
@@ -22,6 +23,7 @@ CHECKS = {
     "clients-kills": client_checks.check_kills,
     "clients-loss": client_checks.check_loss,
     "upgrade": upgrade.check_upgrade,
+    "upgrade-dispatch": dispatch_upgrade.check_upgrade,
     "upgrade-shares": share_upgrade.check_upgrade,
     "architectures": upgrade.check_architectures,
     "pause": measurements.check_pause,
