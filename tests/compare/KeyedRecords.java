@@ -58,6 +58,8 @@ final class KeyedRecords {
         report(consumer, second);
       }
       producing.get();
+      // Otherwise closing retries the commit of the deleted topic's offsets for 30 s.
+      consumer.unsubscribe();
       admin.deleteTopics(List.of(topic)).all().get();
     }
   }

@@ -1,4 +1,4 @@
-"""Checks that the README's table of ratios follows from the performance page."""
+"""Checks that the README's tables of ratios follow from the performance page."""
 
 import re
 from collections.abc import Iterator
@@ -7,6 +7,7 @@ from pages import DOCS, ROOT
 
 # For each setup in the README, the section of the performance page that has its results.
 SECTIONS = {"2 ms round trips, 5 ms syncs": "With slow links and disks", "Loopback": "Throughput"}
+LATENCY_SECTION = "Many queues and partitions"
 BROKERS = {
     "Kafka, syncing each write": "Kafka, sync",
     "Kafka, without syncs (its default)": "Kafka, no sync",
@@ -23,9 +24,9 @@ def section(page: str, heading: str) -> str:
     return page.split(f"# {heading}\n")[1].split("\n#")[0]
 
 
-def rows(text: str) -> Iterator[list[str]]:
-    """Yields the rows of the first table. An empty cell repeats the one above it."""
-    table = next(block for block in text.split("\n\n") if block.startswith("|"))
+def rows(text: str, number: int = 0) -> Iterator[list[str]]:
+    """Yields the rows of a table. An empty cell repeats the one above it."""
+    table = [block for block in text.split("\n\n") if block.startswith("|")][number]
     previous: list[str] = []
     for line in table.splitlines()[2:]:
         cells = [cell.strip() for cell in line.strip("|").split("|")]
@@ -46,8 +47,13 @@ def summary(results: str, workload: str, broker: str) -> str:
 
 def mismatches() -> list[str]:
     performance = (DOCS / "concepts/performance.md").read_text()
+    readme = section((ROOT / "README.md").read_text(), "Performance")
     problems = []
-    for setup, broker, *cells in rows(section((ROOT / "README.md").read_text(), "Performance")):
+    for workload, broker, cell in rows(readme, 1):
+        expected = summary(section(performance, LATENCY_SECTION), workload, BROKERS[broker])
+        if cell.split(" (")[0] != expected:
+            problems.append(f"README.md: '{cell}' for {workload}; the manual has {expected}")
+    for setup, broker, *cells in rows(readme):
         heading = next(name for prefix, name in SECTIONS.items() if setup.startswith(prefix))
         results = section(performance, heading)
         if (version := VERSION.findall(results)[0]) not in setup:
