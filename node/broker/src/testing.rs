@@ -17,6 +17,7 @@ pub use kontiki_storage::memory::{Device, Disk};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
+use crate::cluster::ProblemKind;
 use crate::{Broker, BrokerConfig, Client, Listener, Options, Protocol, Session, access, cluster};
 
 /// A dialer for a single-node cluster, which has no peers to connect to.
@@ -110,9 +111,13 @@ impl TestNode {
         tokio::spawn(async move { broker.run().await.expect("the node can join its cluster") });
     }
 
-    /// Waits until the node is ready, for at most a minute.
+    /// Waits until the node is ready, for at most a minute. Its health report is cached, and may
+    /// predate the readiness, so this waits for a later one.
     pub async fn wait_until_ready(&self) {
-        eventually("the node is ready", async || self.broker.is_ready().is_ok()).await;
+        let is_stale = |problem: &cluster::Problem| problem.kind == ProblemKind::StaleCatalog;
+        let is_reported = || !self.broker.overview().problems.iter().any(is_stale);
+        let is_ready = async || self.broker.is_ready().is_ok() && is_reported();
+        eventually("the node is ready", is_ready).await;
     }
 
     /// Returns an anonymous gRPC session, which has all permissions.
