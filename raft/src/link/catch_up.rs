@@ -29,11 +29,14 @@ pub(super) struct CatchUp {
 impl CatchUp {
     /// Records a request of `bytes` that ends at the index `last`.
     pub(super) fn on_sent(&mut self, source: &CopySource, bytes: usize, last: u64, commit: u64) {
+        // Only a request that has waited for the limit counts against it. A follower with a full
+        // disk ends one stream after the other, which would otherwise delay later copies for long.
+        let counted = if self.sent_bytes > EXEMPT_BYTES { bytes } else { 0 };
         self.sent_bytes = self.sent_bytes.saturating_add(bytes);
         let is_limited =
             last < *self.end.get_or_insert(commit) && bytes > 0 && self.sent_bytes > EXEMPT_BYTES;
-        let reserved = is_limited.then(|| source.reserve(bytes as u64)).flatten();
-        self.pause = reserved.map(|period| (period.end, source.rate()));
+        let reserved = is_limited.then(|| source.reserve(counted as u64)).flatten();
+        self.pause = reserved.map(|due| (due, source.rate()));
         self.check.get_or_insert_with(|| (Instant::now(), commit));
     }
 
@@ -56,5 +59,32 @@ impl CatchUp {
             (*check_at, *index) = (Instant::now() + CHECK_INTERVAL, last_index());
         }
         Some(due.min(*check_at))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use kontiki_storage::id::{NodeId, ReplicaId};
+    use kontiki_storage::memory::Disk;
+
+    use super::*;
+    use crate::log::transfers::Transfers;
+    use crate::tests::{config, start};
+
+    #[tokio::test(start_paused = true)]
+    async fn rejected_streams_and_copies_delay_a_later_one_by_one_request_at_most() {
+        let node = start(config(NodeId(1), &Disk::new()));
+        let (source, request_bytes) = (&node.0.source, 2 * EXEMPT_BYTES);
+        node.throttle_copies(Some(request_bytes as u64));
+        let transfer = Transfers::default().begin(ReplicaId(2), 0);
+        for _ in 0..100 {
+            let mut stream = CatchUp::default();
+            while stream.paused_until(source, || 100, |_| true).is_none() {
+                stream.on_sent(source, request_bytes, 1, 100);
+            }
+            assert!(source.admit(&transfer, request_bytes as u64).now_or_never().is_none());
+        }
+        assert_eq!(source.reserve(0).unwrap() - Instant::now(), Duration::from_secs(1));
     }
 }

@@ -1,7 +1,6 @@
 //! The storage and the rate limit that all snapshots and range copies of a sending node share.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -107,13 +106,13 @@ impl CopySource {
         self.bytes_per_second.load(Ordering::Relaxed)
     }
 
-    /// Reserves the period in which the rate limit allows `bytes`; `None` if there is no limit.
-    pub(super) fn reserve(&self, bytes: u64) -> Option<Range<Instant>> {
+    /// Counts `bytes` against the rate limit, and returns when it allows more; `None` if there is
+    /// no limit. Callers first wait for an earlier result, or failing ones would delay all others.
+    pub(super) fn reserve(&self, bytes: u64) -> Option<Instant> {
         let rate = Some(self.rate()).filter(|rate| *rate > 0)?;
         let mut next = self.next_part_at.lock().expect("nothing panics under this lock");
-        let start = (*next).max(Instant::now());
-        *next = start + Duration::from_secs_f64(bytes as f64 / rate as f64);
-        Some(start..*next)
+        *next = (*next).max(Instant::now()) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+        Some(*next)
     }
 
     /// Waits until clients and the rate limit allow a part of `bytes`, and counts it as sent.
@@ -124,12 +123,13 @@ impl CopySource {
         let rate = self.rate();
         let is_limited = || self.rate() == rate && !transfer.is_urgent();
         if is_limited()
-            && let Some(Range { start: due, .. }) = self.reserve(bytes)
+            && let Some(due) = self.reserve(0)
         {
             while Instant::now() < due && is_limited() {
                 transfer.advance(0);
                 tokio::time::sleep_until(due.min(Instant::now() + URGENCY_CHECK_INTERVAL)).await;
             }
+            self.reserve(if is_limited() { bytes } else { 0 });
         }
         transfer.advance(bytes);
         self.sent_bytes.inc_by(bytes);
