@@ -9,12 +9,16 @@ use tokio::time::Instant;
 
 use crate::clocks::POLL_INTERVAL;
 
-/// The number of round trips from which a link's state is computed.
+/// The number of samples from which a link's state is computed.
 const SAMPLES_MAX: usize = 20;
-/// The number of round trips on a connection before its shortest one counts.
+/// The number of samples on a connection before its shortest round trip counts.
 const SAMPLES_MIN: usize = 4;
-/// A link's delay ignores this many of the longest round trips, which single pauses may cause.
+/// A link's delay ignores this many of the longest samples, which single pauses may cause.
 const OUTLIERS: usize = 2;
+/// A round trip is late if it exceeds twice the shortest one by this margin.
+const LATE_MARGIN: Duration = Duration::from_millis(30);
+/// A link is probed while one of this many latest samples has a late round trip.
+const PROBED_SAMPLES: usize = 5;
 
 /// The state of the link from this node to a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,19 +35,25 @@ pub struct LinkState {
     pub is_closed: bool,
 }
 
+/// The round trips of one poll interval.
+struct Sample {
+    poll: Duration,
+    /// The longest round trip of the poll and of the probes that followed it.
+    longest: Duration,
+}
+
 pub(super) struct Contact {
     responded_at: Instant,
-    /// The newest round trip is first.
-    round_trips: VecDeque<Duration>,
-    /// The number of round trips on the current connection.
+    /// The newest sample is first.
+    samples: VecDeque<Sample>,
+    /// The number of samples on the current connection.
     polls: usize,
     is_closed: bool,
 }
 
 impl Contact {
     pub(super) fn new() -> Self {
-        let round_trips = VecDeque::new();
-        Self { responded_at: Instant::now(), round_trips, polls: 0, is_closed: false }
+        Self { responded_at: Instant::now(), samples: VecDeque::new(), polls: 0, is_closed: false }
     }
 
     pub(super) fn on_connected(&mut self) {
@@ -51,9 +61,26 @@ impl Contact {
     }
 
     pub(super) fn on_response(&mut self, round_trip: Duration) {
-        self.round_trips.truncate(SAMPLES_MAX - 1);
-        self.round_trips.push_front(round_trip);
+        self.samples.truncate(SAMPLES_MAX - 1);
+        self.samples.push_front(Sample { poll: round_trip, longest: round_trip });
         (self.responded_at, self.polls) = (Instant::now(), self.polls + 1);
+    }
+
+    /// Whether the link may be losing packets, so that it needs probes between its polls. TCP
+    /// repairs most losses on a busy connection quickly, so the polls alone rarely show them.
+    pub(super) fn needs_probes(&self) -> bool {
+        let Some(shortest) = self.shortest() else { return false };
+        self.samples.iter().take(PROBED_SAMPLES).any(|it| it.longest > shortest * 2 + LATE_MARGIN)
+    }
+
+    pub(super) fn on_probe(&mut self, round_trip: Duration) {
+        if let Some(sample) = self.samples.front_mut() {
+            sample.longest = sample.longest.max(round_trip);
+        }
+    }
+
+    fn shortest(&self) -> Option<Duration> {
+        self.samples.iter().take(self.polls.min(SAMPLES_MAX / 2)).map(|it| it.poll).min()
     }
 
     pub(super) fn on_disconnected(&mut self) {
@@ -62,15 +89,14 @@ impl Contact {
 
     pub(super) fn state(&self, node: NodeId) -> LinkState {
         let silence = self.responded_at.elapsed();
-        let shortest = self.round_trips.iter().take(self.polls.min(SAMPLES_MAX / 2)).min().copied();
-        let mut sorted = Vec::from_iter(self.round_trips.iter().copied());
+        let mut sorted = Vec::from_iter(self.samples.iter().map(|it| it.longest));
         sorted.sort_unstable();
         let long = sorted.into_iter().nth_back(OUTLIERS).unwrap_or_default();
         let overdue = silence.saturating_sub(POLL_INTERVAL * 3 / 2);
         LinkState {
             node,
             silence,
-            round_trip: shortest.filter(|_| self.polls >= SAMPLES_MIN),
+            round_trip: self.shortest().filter(|_| self.polls >= SAMPLES_MIN),
             delay: long.max(overdue),
             is_closed: self.is_closed,
         }
@@ -94,6 +120,22 @@ mod tests {
         assert_eq!(measure(&[2, 2, 2]), (None, 2));
         assert_eq!(measure(&[2, 900, 2, 9_000]), (Some(2), 2));
         assert_eq!(measure(&[2, 202, 2, 602, 202]), (Some(2), 202));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_poll_starts_probes_that_raise_the_delay_until_they_are_fast() {
+        let (mut contact, ms) = (Contact::new(), Duration::from_millis);
+        let mut poll = |poll_ms, probe_ms| {
+            contact.on_response(ms(poll_ms));
+            let is_probed = contact.needs_probes();
+            if is_probed {
+                contact.on_probe(ms(probe_ms));
+            }
+            (is_probed, contact.state(NodeId(2)).delay.as_millis())
+        };
+        let lossy = [2, 20, 60, 2, 2].map(|poll_ms| poll(poll_ms, 400));
+        assert_eq!(lossy, [(false, 0), (false, 0), (true, 2), (true, 20), (true, 400)]);
+        assert_eq!([(); 5].map(|()| poll(2, 2).0), [true, true, true, true, false]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use kontiki_proto::node::raft_client::RaftClient;
 use kontiki_proto::node::{Frame, FrameKind, Frames, Hello};
 use kontiki_storage::id::ReplicaId;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Streaming;
 use tonic::transport::Channel;
 
@@ -26,6 +26,8 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 /// The maximum delay between reconnect attempts. A new node waits longer than this before it
 /// bootstraps a cluster, so that existing peers can reach it first.
 const RETRY_MAX: Duration = Duration::from_millis(500);
+/// The pause between the probes of a link that may be losing packets.
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Keeps the link to a peer up, until the peer is removed.
 pub(super) async fn maintain(
@@ -159,11 +161,10 @@ async fn handshake(
 async fn poll_until_stalled(links: &Links, link: &Link, outbox: &Outbox) {
     let polls_max = stalled_polls(links) as usize;
     loop {
-        sleep(POLL_INTERVAL).await;
-        let (kind, from) = (FrameKind::Clock as i32, ReplicaId::new(links.own, 0).0);
+        probe_until(links, link, Instant::now() + POLL_INTERVAL).await;
         let sent_at = Instant::now();
         // The oldest release responds with an error.
-        let response = link.call(Frame { kind, from, ..Frame::default() }).await;
+        let response = link.call(clock_request(links)).await;
         links.load.record_control(sent_at.elapsed());
         if !response.as_ref().is_err_and(|error| error.reason == DISCONNECTED_ERROR) {
             link.contact().on_response(sent_at.elapsed());
@@ -175,6 +176,24 @@ async fn poll_until_stalled(links: &Links, link: &Link, outbox: &Outbox) {
             return;
         }
     }
+}
+
+/// Waits until `deadline`, and meanwhile measures more round trips if the link may be lossy.
+async fn probe_until(links: &Links, link: &Link, deadline: Instant) {
+    while link.contact().needs_probes() && Instant::now() + PROBE_INTERVAL < deadline {
+        sleep(PROBE_INTERVAL).await;
+        let sent_at = Instant::now();
+        // Only the duration matters, and the next poll measures the rest of a long one.
+        let _ = timeout_at(deadline, link.call(clock_request(links))).await;
+        // Among so many round trips, some include a pause of this node.
+        link.contact().on_probe(sent_at.elapsed().saturating_sub(links.load.scheduling_delay()));
+    }
+    sleep_until(deadline).await;
+}
+
+fn clock_request(links: &Links) -> Frame {
+    let (kind, from) = (FrameKind::Clock as i32, ReplicaId::new(links.own, 0).0);
+    Frame { kind, from, ..Frame::default() }
 }
 
 /// Delivers the responses of one connection, and returns why it has ended.

@@ -126,7 +126,7 @@ impl Evidence<'_> {
     pub(super) fn slow_disk(&self, cpu_ms: u64, was_slow: bool) -> Option<Slowness> {
         // An earlier release reports no links, and no syncs either.
         let sync_ms = |report: &Fitness| report.links.first().map(|_| report.sync_ms);
-        let slowness = self.compare(sync_ms, SLOW_DISK, 2 * cpu_ms, was_slow)?;
+        let slowness = self.compare(self.own, sync_ms, SLOW_DISK, 2 * cpu_ms, was_slow)?;
         Some(Slowness { disk: true, ..slowness })
     }
 
@@ -138,12 +138,21 @@ impl Evidence<'_> {
             let delay_ms = delays.get((self.members.len() / 2).checked_sub(1)?)?;
             Some(self.round_trip_max_ms.max(*delay_ms))
         };
-        self.compare(majority_ms, SLOW_NETWORK, cpu_ms, was_slow)
+        // A slow network delays both ends of a link. A peer's pauses show only at this end.
+        let mut own = self.own.clone();
+        for (node, _, report) in self.recent() {
+            let link = own.links.iter_mut().find(|link| link.node == node);
+            if let Some((link, inbound)) = link.zip(link_to(report, self.node)) {
+                link.delay_ms = link.delay_ms.min(inbound.delay_ms);
+            }
+        }
+        self.compare(&own, majority_ms, SLOW_NETWORK, cpu_ms, was_slow)
     }
 
     /// Returns the slowness if a majority of the nodes measure a much shorter delay than this one.
     fn compare(
         &self,
+        own: &Fitness,
         measure: impl Fn(&Fitness) -> Option<u64>,
         limit: (u64, u64),
         cpu_ms: u64,
@@ -151,7 +160,7 @@ impl Evidence<'_> {
     ) -> Option<Slowness> {
         let mut others = Vec::from_iter(self.recent().filter_map(|(.., report)| measure(report)));
         others.sort_unstable();
-        let (delay_ms, usual_ms) = (measure(self.own)?, *others.get(self.members.len() / 2)?);
+        let (delay_ms, usual_ms) = (measure(own)?, *others.get(self.members.len() / 2)?);
         // A lack of CPU time lengthens all waits. A slow node must improve clearly to recover.
         let weighted_ms = delay_ms.saturating_sub(cpu_ms) * if was_slow { 3 } else { 2 } / 2;
         is_slow(weighted_ms, usual_ms, limit).then(|| Slowness {

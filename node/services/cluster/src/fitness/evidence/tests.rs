@@ -180,6 +180,15 @@ fn one_slow_link_or_an_expected_distance_makes_no_node_slow() {
 }
 
 #[test]
+fn the_pauses_of_its_peers_make_no_node_slow() {
+    let mut nodes = Nodes::new(3);
+    for (from, to) in [(1, 2), (3, 2), (1, 3), (2, 3)] {
+        nodes.link(from, to).delay_ms = 300;
+    }
+    assert_eq!(nodes.slow(), [false; 3]);
+}
+
+#[test]
 fn a_slow_node_must_improve_clearly() {
     let mut nodes = Nodes::new(3);
     nodes.report(1).sync_ms = 60;
