@@ -242,8 +242,11 @@ impl Channel {
         let has_waiter = !self.pending.is_empty() || self.is_committing();
         // A method must see the queue as the client does, and a requeued message must be delivered
         // before later ones.
-        let is_urgent = has_waiter || self.unacked.settler.has_requeues();
-        self.consumers.return_read_ahead(&mut self.unacked, is_urgent);
+        let has_requeues = self.unacked.settler.has_requeues();
+        if has_requeues {
+            self.consumers.record_requeue();
+        }
+        self.consumers.return_read_ahead(&mut self.unacked, has_waiter || has_requeues);
         let congested = self.consumers.deliver(&mut self.unacked);
         if has_waiter {
             self.unacked.settler.flush();

@@ -88,6 +88,8 @@ struct Consumer {
     /// The credit that the fetch task knows, while the consumer waits for messages from it.
     requested: Option<usize>,
     requested_at: Instant,
+    /// Whether the pending response may hold messages that were leased before a requeue.
+    precedes_requeue: bool,
     undelivered: VecDeque<OutboundMessage>,
     /// Arrival time of the messages in `undelivered`.
     arrived_at: Instant,
@@ -139,6 +141,10 @@ impl Consumer {
             let is_read_ahead = self.feed.reads_ahead() && messages.len() > credit;
             self.refill = if is_read_ahead { Refill::Possible } else { Refill::Off };
             (self.undelivered, self.arrived_at) = (messages.into(), now);
+            if std::mem::take(&mut self.precedes_requeue) && is_read_ahead {
+                self.read_ahead.back_off(now);
+                self.return_buffer(unacked);
+            }
         } else if matches!(self.refill, Refill::Pending) {
             self.refill = Refill::Ready(messages, now);
             self.use_refill();
@@ -261,6 +267,7 @@ impl Consumers {
             read_ahead: ReadAhead::new(Duration::from_millis(lead_ms), Instant::now()),
             refill: Refill::Off,
             requested_at: Instant::now(),
+            precedes_requeue: false,
             unacked_count: 0,
             _reservations: (self.conn.consumers.add(1), memory),
         };
@@ -405,6 +412,14 @@ impl Consumers {
             }
             is_due
         });
+    }
+
+    /// Keeps what pending responses read ahead from overtaking a requeued message. They are not
+    /// canceled, because they may wait for messages indefinitely.
+    pub(super) fn record_requeue(&mut self) {
+        for consumer in self.by_number.values_mut() {
+            consumer.precedes_requeue = consumer.requested.is_some();
+        }
     }
 
     /// Requeues leased messages that have waited too long to be sent to the client.

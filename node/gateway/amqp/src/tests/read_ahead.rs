@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use amq_protocol::types::AMQPValue;
 use kontiki_broker::access;
+use kontiki_storage::memory::{Disk, ReadLatency};
 use tokio::time::{Instant, sleep};
 
 use super::client::{Client, Entries, recv, send};
@@ -106,6 +107,42 @@ async fn a_requeued_message_precedes_the_buffer() {
     assert_eq!((body, deliver.redelivered), (number.to_string(), true));
     send!(worker, Basic, basic::Ack, delivery_tag = deliver.delivery_tag);
     work(&mut worker, number + 1..300).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_requeued_message_precedes_what_a_slow_response_reads_ahead() {
+    // The consumer's first request that reads ahead follows one of these messages.
+    for last in 1..10 {
+        let disk = Disk::new();
+        let node = TestNode::on_disk(&disk, Options::default(), access::Options::default()).await;
+        let mut worker = node.connect().await;
+        for number in 0..200 {
+            // Separate batches are read separately.
+            worker.publish("q", &[&format!("{number:5000}")]).await;
+            worker.declare("q", &[]).await;
+        }
+        send!(worker, Basic, basic::Get, queue = "q".into());
+        let held = recv!(worker, Basic, basic::GetOk).delivery_tag;
+        worker.content().await;
+        let latency = ReadLatency { delay: SLOW_SYNC, miss_percent: 100, seed: 0 };
+        disk.faults().set_read_latency(latency);
+        worker.qos(1, false).await;
+        worker.consume("q", &[]).await;
+        let mut received = Vec::new();
+        for count in 1..=last + 3 {
+            let (deliver, _, body) = worker.delivery().await;
+            received.push((body.trim().parse::<u32>().unwrap(), deliver.redelivered));
+            sleep(Duration::from_millis(1)).await;
+            send!(worker, Basic, basic::Ack, delivery_tag = deliver.delivery_tag);
+            if count == last {
+                sleep(SLOW_SYNC / 4).await;
+                send!(worker, Basic, basic::Nack, delivery_tag = held, requeue = true);
+            }
+        }
+        // As without read-ahead, the message for the returned credit may precede it.
+        received.retain(|it| *it != (0, true));
+        assert_eq!(received, Vec::from_iter((1..=last + 2).map(|number| (number, false))));
+    }
 }
 
 #[tokio::test(start_paused = true)]
