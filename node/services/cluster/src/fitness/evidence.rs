@@ -31,6 +31,13 @@ fn link_to(report: &Fitness, node: u32) -> Option<&Link> {
     report.links.iter().find(|link| link.node == node)
 }
 
+/// Returns the delay that both ends of a link measure. `report` is that of the far end. A slow
+/// network delays both, whereas a node's pauses show only at the other end.
+fn mutual_delay_ms(from: u32, link: &Link, report: Option<&Fitness>) -> u64 {
+    let inbound = report.and_then(|report| link_to(report, from));
+    inbound.map_or(link.delay_ms, |inbound| inbound.delay_ms.min(link.delay_ms))
+}
+
 fn is_silent(link: &Link) -> bool {
     link.silence_ms >= SILENCE_MAX_MS
 }
@@ -97,9 +104,11 @@ impl Evidence<'_> {
         let margin_ms = POLL_MARGIN_MS + 2 * self.round_trip_max_ms;
         // Loss raises the delay above the shortest round trip, and distance does not.
         let usual_ms = link_to(self.own, node).map(|it| it.delay_ms).max(link.round_trip_ms);
-        let report = self.peers.get(&target).filter(|(age_ms, _)| *age_ms < 3 * REPORT_TTL_MS);
+        let last = self.peers.get(&target);
+        let report = last.filter(|(age_ms, _)| *age_ms < 3 * REPORT_TTL_MS);
         let slowness = report.and_then(|(_, it)| it.slowness).filter(|it| !it.disk);
-        let delay_ms = link.delay_ms.max(slowness.map_or(0, |it| it.delay_ms));
+        let delay_ms = mutual_delay_ms(node, link, last.map(|(_, it)| *it));
+        let delay_ms = delay_ms.max(slowness.map_or(0, |it| it.delay_ms));
         link.round_trip_ms.is_some()
             && link.silence_ms + age_ms + margin_ms < outage_ms
             && !is_silent(link)
@@ -138,13 +147,10 @@ impl Evidence<'_> {
             let delay_ms = delays.get((self.members.len() / 2).checked_sub(1)?)?;
             Some(self.round_trip_max_ms.max(*delay_ms))
         };
-        // A slow network delays both ends of a link. A peer's pauses show only at this end.
         let mut own = self.own.clone();
-        for (node, _, report) in self.recent() {
-            let link = own.links.iter_mut().find(|link| link.node == node);
-            if let Some((link, inbound)) = link.zip(link_to(report, self.node)) {
-                link.delay_ms = link.delay_ms.min(inbound.delay_ms);
-            }
+        for link in &mut own.links {
+            let report = self.recent().find(|(node, ..)| *node == link.node);
+            link.delay_ms = mutual_delay_ms(self.node, link, report.map(|(.., it)| it));
         }
         self.compare(&own, majority_ms, SLOW_NETWORK, cpu_ms, was_slow)
     }

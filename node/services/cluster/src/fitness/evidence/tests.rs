@@ -109,6 +109,14 @@ fn the_peers_of_a_lossy_or_nearly_isolated_node_stay_fit() {
 }
 
 #[test]
+fn a_cut_link_to_a_node_that_pauses_is_noticed() {
+    let mut nodes = Nodes::new(3);
+    nodes.cut(1, 2);
+    nodes.link(3, 2).delay_ms = 180;
+    assert_eq!(nodes.cuts(), [vec![2], vec![1], vec![]]);
+}
+
+#[test]
 fn a_cut_link_to_a_distant_node_is_noticed() {
     let mut nodes = Nodes::new(3);
     nodes.delay(2, 3, 110);
