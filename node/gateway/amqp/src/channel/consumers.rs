@@ -88,8 +88,9 @@ struct Consumer {
     /// The credit that the fetch task knows, while the consumer waits for messages from it.
     requested: Option<usize>,
     requested_at: Instant,
-    /// Whether the pending response may hold messages that were leased before a requeue.
-    precedes_requeue: bool,
+    /// The requested credit at the first requeue since the pending request. Only that many
+    /// messages of the response may precede the requeued one.
+    credit_at_requeue: Option<usize>,
     undelivered: VecDeque<OutboundMessage>,
     /// Arrival time of the messages in `undelivered`.
     arrived_at: Instant,
@@ -140,8 +141,10 @@ impl Consumer {
         if let Some(credit) = self.requested.take() {
             let is_read_ahead = self.feed.reads_ahead() && messages.len() > credit;
             self.refill = if is_read_ahead { Refill::Possible } else { Refill::Off };
+            let allowed = self.credit_at_requeue.take().map(|earlier| earlier.min(credit));
+            let overtakes = allowed.is_some_and(|allowed| messages.len() > allowed);
             (self.undelivered, self.arrived_at) = (messages.into(), now);
-            if std::mem::take(&mut self.precedes_requeue) && is_read_ahead {
+            if overtakes && self.feed.reads_ahead() {
                 self.read_ahead.back_off(now);
                 self.return_buffer(unacked);
             }
@@ -267,7 +270,7 @@ impl Consumers {
             read_ahead: ReadAhead::new(Duration::from_millis(lead_ms), Instant::now()),
             refill: Refill::Off,
             requested_at: Instant::now(),
-            precedes_requeue: false,
+            credit_at_requeue: None,
             unacked_count: 0,
             _reservations: (self.conn.consumers.add(1), memory),
         };
@@ -418,7 +421,7 @@ impl Consumers {
     /// canceled, because they may wait for messages indefinitely.
     pub(super) fn record_requeue(&mut self) {
         for consumer in self.by_number.values_mut() {
-            consumer.precedes_requeue = consumer.requested.is_some();
+            consumer.credit_at_requeue = consumer.credit_at_requeue.or(consumer.requested);
         }
     }
 

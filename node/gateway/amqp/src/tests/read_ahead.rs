@@ -112,7 +112,7 @@ async fn a_requeued_message_precedes_the_buffer() {
 #[tokio::test(start_paused = true)]
 async fn a_requeued_message_precedes_what_a_slow_response_reads_ahead() {
     // The consumer's first request that reads ahead follows one of these messages.
-    for last in 1..10 {
+    for (last, prefetch) in (1..10).flat_map(|last| [(last, 1), (last + 9, 10)]) {
         let disk = Disk::new();
         let node = TestNode::on_disk(&disk, Options::default(), access::Options::default()).await;
         let mut worker = node.connect().await;
@@ -126,17 +126,24 @@ async fn a_requeued_message_precedes_what_a_slow_response_reads_ahead() {
         worker.content().await;
         let latency = ReadLatency { delay: SLOW_SYNC, miss_percent: 100, seed: 0 };
         disk.faults().set_read_latency(latency);
-        worker.qos(1, false).await;
+        worker.qos(prefetch, false).await;
         worker.consume("q", &[]).await;
         let mut received = Vec::new();
         for count in 1..=last + 3 {
             let (deliver, _, body) = worker.delivery().await;
             received.push((body.trim().parse::<u32>().unwrap(), deliver.redelivered));
+            if count < prefetch.into() {
+                continue;
+            }
             sleep(Duration::from_millis(1)).await;
             send!(worker, Basic, basic::Ack, delivery_tag = deliver.delivery_tag);
             if count == last {
                 sleep(SLOW_SYNC / 4).await;
                 send!(worker, Basic, basic::Nack, delivery_tag = held, requeue = true);
+                // The rest of the credit returns before the response arrives.
+                for tag in (held + 1..).take(usize::from(prefetch) - 1) {
+                    send!(worker, Basic, basic::Ack, delivery_tag = tag);
+                }
             }
         }
         // As without read-ahead, the message for the returned credit may precede it.
