@@ -456,6 +456,9 @@ pub struct ProposeResponse {
     /// Whether the leader's commits are mostly CPU time. Not set by older nodes.
     #[prost(bool, tag = "4")]
     pub has_short_commits: bool,
+    /// The duration of the leader's last commit. Not set by older nodes.
+    #[prost(uint32, tag = "5")]
+    pub commit_us: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadRequest {

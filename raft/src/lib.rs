@@ -68,4 +68,6 @@ pub use self::node::{RaftNode, RaftNodeConfig, Suspension};
 pub use self::options::{InvalidOption, Options, PEER_WINDOW_BYTES, SHORT_COMMIT};
 pub use self::probe::{AppliedEntry, NoProbe, Probe};
 pub use self::replica::ApplyLock;
-pub use self::shard::{Applied, Expiry, Pending, Role, Sequence, Shard, Status, Timing};
+pub use self::shard::{
+    Applied, CommitTime, Expiry, Pending, Role, Sequence, Shard, Status, Timing,
+};

@@ -22,7 +22,7 @@ pub(crate) use self::progress::Progress;
 pub use self::progress::Role;
 pub(crate) use self::responder::CallbackResponder;
 pub(crate) use self::submit::{Admission, Submitter};
-pub use self::submit::{Applied, Expiry, Pending, Sequence, Timing};
+pub use self::submit::{Applied, CommitTime, Expiry, Pending, Sequence, Timing};
 use crate::lease::VotePromise;
 use crate::link::Links;
 use crate::log::ShardLog;

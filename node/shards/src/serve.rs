@@ -260,8 +260,14 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
     Box::pin(async move {
         let failure = match tokio::time::timeout(within, pending).await {
             Ok(Ok(done)) => {
-                let (reply, has_short_commits) = (done.reply, replica.has_short_commits());
-                return ProposeResponse { correlation_id, failure: None, reply, has_short_commits };
+                let commit_time = replica.commit_time();
+                return ProposeResponse {
+                    correlation_id,
+                    failure: None,
+                    reply: done.reply,
+                    has_short_commits: commit_time.is_short,
+                    commit_us: commit_time.duration.as_micros().try_into().unwrap_or(u32::MAX),
+                };
             }
             Ok(Err(error)) => Error::propose(shard, &error),
             Err(_) => Error::outcome_unknown(&format!("the leader of shard {shard}")),

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 pub(crate) use self::admission::Admission;
 use self::entry::{InFlightEntry, propose};
 pub use self::expiry::Expiry;
+pub use self::window::CommitTime;
 use self::window::Window;
 use super::read::QuorumContact;
 use super::{Progress, Shard};
@@ -493,11 +494,11 @@ impl Shard {
         self.0.submitter.submit(&self.0.progress, command, payloads, sequence, timing, callback)
     }
 
-    /// Whether this leader's commits are mostly CPU time, to which overlapping ones would only add.
-    /// Everything that spaces its commands uses this estimate, on all nodes.
+    /// Returns this leader's commit time. Everything that spaces commands or reads ahead uses this
+    /// estimate, on all nodes.
     #[must_use]
-    pub fn has_short_commits(&self) -> bool {
-        self.0.submitter.lock().window.has_short_commits(Instant::now())
+    pub fn commit_time(&self) -> CommitTime {
+        self.0.submitter.lock().window.commit_time(Instant::now())
     }
 
     /// Records how many followers are low on disk space; pass 0 if the other replicas form a

@@ -345,6 +345,12 @@ impl Session {
         self.services.queues.heartbeat_interval(queue)
     }
 
+    /// Returns how long it takes to lease messages for a consumer.
+    #[must_use]
+    pub fn lease_time(&self, consumer: &Attachment) -> Duration {
+        self.services.queues.lease_time(consumer)
+    }
+
     /// Records a consumer's heartbeat. Heartbeats are not counted in the request metrics.
     ///
     /// # Errors

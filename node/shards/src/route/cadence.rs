@@ -29,6 +29,14 @@ impl Router {
         (INTERVAL_PER_COMMAND * u32::try_from(in_flight).unwrap_or(u32::MAX)).max(INTERVAL_MIN)
     }
 
+    /// Returns how long a command from this node takes: the leader's estimate of its commits, as
+    /// last seen, and the round trip to it.
+    #[must_use]
+    pub fn command_time(&self, shard: ShardId) -> Duration {
+        let round_trip = self.leader(shard).and_then(|leader| self.0.raft.round_trip(leader));
+        self.pipeline(shard).lock().commit_time.duration + round_trip.unwrap_or_default()
+    }
+
     /// Whether the shard checks the order of the commands in flight. A replica that runs an older
     /// release then stops before it reaches them.
     #[must_use]
@@ -55,7 +63,7 @@ impl Router {
             && state.link.as_ref().is_none_or(|link| link.is_half_free())
             && commands < COMMANDS_MAX
             && state.window.round_bytes() < BYTES_MAX;
-        let least = if state.has_short_commits { SHORT_COMMIT * 2 } else { Duration::ZERO };
+        let least = if state.commit_time.is_short { SHORT_COMMIT * 2 } else { Duration::ZERO };
         let interval =
             if is_full { Duration::ZERO } else { Self::command_interval(commands).max(least) };
         has_room.then(|| last_sent + interval)

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use kontiki_proto::node::{ProposeRequest, ProposeResponse, propose_request};
+use kontiki_raft::CommitTime;
 use kontiki_raft::batching::wake_after_batch;
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_storage::id::NodeId;
@@ -175,10 +176,14 @@ impl Stream {
         self.is_accepted.store(true, Ordering::Release);
         self.sender.wake();
         while let Some(response) = responses.message().await? {
-            let ProposeResponse { correlation_id, failure, reply, has_short_commits } = response;
+            let ProposeResponse { correlation_id, failure, reply, has_short_commits, commit_us } =
+                response;
             let result = failure.map_or(Ok(reply), |failure| Err(failure.into()));
             let state = &mut *pipeline.lock();
-            state.has_short_commits = has_short_commits;
+            if result.is_ok() {
+                let duration = Duration::from_micros(commit_us.into());
+                state.commit_time = CommitTime { duration, is_short: has_short_commits };
+            }
             pipeline.update_locked(&mut state.window, |it| it.complete(correlation_id, result));
         }
         Ok(())

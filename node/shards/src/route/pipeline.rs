@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_proto::node::ProposeRequest;
-use kontiki_raft::{Expiry, Sequence, Shard, Timing};
+use kontiki_raft::{CommitTime, Expiry, Sequence, Shard, Timing};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition;
 use kontiki_state::shard::{Command, Skipped, decode_outcome};
@@ -53,8 +53,8 @@ pub(super) struct State {
     sequence: Sequence,
     /// Whether the commands of new rounds get envelopes.
     is_checked: bool,
-    /// The leader's [estimate](Shard::has_short_commits), as last seen.
-    pub(super) has_short_commits: bool,
+    /// The leader's [estimate](Shard::commit_time), as last seen.
+    pub(super) commit_time: CommitTime,
     has_task: bool,
     /// Whether the task is ending the round, so that no caller may begin the next one.
     is_fencing: bool,
@@ -79,7 +79,7 @@ impl Pipeline {
             link: None,
             sequence: Sequence::default(),
             is_checked: false,
-            has_short_commits: false,
+            commit_time: CommitTime::default(),
             has_task: false,
             is_fencing: false,
         };
@@ -241,7 +241,7 @@ impl Pipeline {
         target: &Target,
         mut proposal: Proposal,
     ) {
-        let State { window, link, sequence, leader, has_short_commits, .. } = state;
+        let State { window, link, sequence, leader, commit_time, .. } = state;
         window.admit(&mut proposal);
         let request = &proposal.request;
         if let Some(link) = link.as_ref().filter(|_| request.options.routing == Routing::Forward) {
@@ -258,7 +258,7 @@ impl Pipeline {
         let expiry = expiry.map(|within| Expiry { at: now + within, kept_bytes });
         let timing = Timing { expiry, deferred_until: request.options.deferred_until };
         let payloads = request.payloads.clone();
-        *has_short_commits = replica.has_short_commits();
+        *commit_time = replica.commit_time();
         let queued = replica.submit_in(sequence, command, payloads, timing, move |result| {
             let result = result.map_err(|error| Error::propose(pipeline.shard, &error));
             pipeline.update(|window| window.complete(number, result.map(|done| done.reply)));

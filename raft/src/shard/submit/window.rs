@@ -27,6 +27,15 @@ const INFERRED_LATENCY_MAX: Duration = Duration::from_millis(100);
 /// One short commit shows for this long that longer ones have waited for a CPU.
 const SHORT_COMMIT_VALIDITY: Duration = Duration::from_secs(1);
 
+/// A leader's estimate of how long its commits take.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct CommitTime {
+    /// The duration of the last commit.
+    pub duration: Duration,
+    /// Whether commits are mostly CPU time, to which overlapping ones would only add.
+    pub is_short: bool,
+}
+
 /// The place of an entry in the [`Window`].
 #[derive(Clone, Copy)]
 pub(super) struct Slot {
@@ -57,8 +66,9 @@ impl Window {
         self.entries
     }
 
-    pub(super) fn has_short_commits(&self, now: Instant) -> bool {
-        self.short_commit_at.is_some_and(|at| now < at + SHORT_COMMIT_VALIDITY)
+    pub(super) fn commit_time(&self, now: Instant) -> CommitTime {
+        let is_short = self.short_commit_at.is_some_and(|at| now < at + SHORT_COMMIT_VALIDITY);
+        CommitTime { duration: self.latency, is_short }
     }
 
     /// Returns the time from which the next entry may be proposed; `None` if one must complete
@@ -167,7 +177,7 @@ mod tests {
             now += Duration::from_millis(ms);
             window.on_commit(slot, now);
             window.remove(slot);
-            assert_eq!(window.has_short_commits(now), is_short, "after {ms} ms");
+            assert_eq!(window.commit_time(now).is_short, is_short, "after {ms} ms");
         }
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_broker::memory::Share;
-use kontiki_broker::queues::{Action, Attachment, Departure, MESSAGES_MAX};
+use kontiki_broker::queues::{Action, Attachment, Departure};
 use kontiki_broker::{Error, Kind};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -87,7 +87,6 @@ struct Consumer {
     attachment: Option<Arc<Attachment>>,
     /// The credit that the fetch task knows, while the consumer waits for messages from it.
     requested: Option<usize>,
-    requested_at: Instant,
     /// The requested credit at the first requeue since the pending request. Only that many
     /// messages of the response may precede the requeued one.
     credit_at_requeue: Option<usize>,
@@ -107,7 +106,13 @@ impl Consumer {
         is_read_ahead.then(|| self.read_ahead.deadline(self.arrived_at))
     }
 
-    fn request(&mut self, credit: usize, may_read_ahead: bool, now: Instant) {
+    fn request(
+        &mut self,
+        conn: &ConnectionContext,
+        credit: usize,
+        may_read_ahead: bool,
+        now: Instant,
+    ) {
         let is_starved = credit > 0 && self.undelivered.is_empty();
         match (&self.refill, self.requested) {
             (Refill::Pending | Refill::Canceled | Refill::Ready(..), _) => {}
@@ -120,12 +125,15 @@ impl Consumer {
             }
             (Refill::Off, None) if !is_starved => {}
             (Refill::Off | Refill::Possible, None) => {
-                let read_ahead = if may_read_ahead { self.read_ahead.count(now) } else { 0 };
+                let attachment = self.attachment.as_ref().filter(|_| may_read_ahead);
+                let read_ahead = attachment.map_or(0, |attachment| {
+                    self.read_ahead.count(now, || conn.host().session().lease_time(attachment))
+                });
                 if is_starved {
-                    (self.requested, self.requested_at) = (Some(credit), now);
+                    self.requested = Some(credit);
                     self.feed.request(credit, read_ahead);
                 } else if self.undelivered.len() * 2 < read_ahead as usize {
-                    (self.refill, self.requested_at) = (Refill::Pending, now);
+                    self.refill = Refill::Pending;
                     self.feed.request(0, read_ahead);
                 }
             }
@@ -134,10 +142,6 @@ impl Consumer {
 
     fn accept(&mut self, messages: Vec<OutboundMessage>, unacked: &mut Unacked) {
         let now = Instant::now();
-        // A response that leaves credit unused has probably waited for its messages.
-        if messages.len() >= self.requested.unwrap_or(1).min(MESSAGES_MAX) {
-            self.read_ahead.record_receive(now - self.requested_at);
-        }
         if let Some(credit) = self.requested.take() {
             let is_read_ahead = self.feed.reads_ahead() && messages.len() > credit;
             self.refill = if is_read_ahead { Refill::Possible } else { Refill::Off };
@@ -269,7 +273,6 @@ impl Consumers {
             arrived_at: Instant::now(),
             read_ahead: ReadAhead::new(Duration::from_millis(lead_ms), Instant::now()),
             refill: Refill::Off,
-            requested_at: Instant::now(),
             credit_at_requeue: None,
             unacked_count: 0,
             _reservations: (self.conn.consumers.add(1), memory),
@@ -300,7 +303,7 @@ impl Consumers {
             may_read_ahead && !self.limits.paused && !self.conn.memory.is_under_pressure();
         let now = Instant::now();
         for consumer in self.by_number.values_mut() {
-            consumer.request(self.limits.credit(consumer), may_read_ahead, now);
+            consumer.request(&self.conn, self.limits.credit(consumer), may_read_ahead, now);
         }
     }
 

@@ -38,8 +38,8 @@ pub(super) struct ReadAhead {
     busy_since: Option<Instant>,
     /// The consumer's time per message in the last window.
     interval: Duration,
-    /// The durations of the last two receives. The longer one may have waited for messages.
-    receives: [Duration; 2],
+    /// The shard's commit time at the end of that window, with the round trip to its leader.
+    commit_time: Duration,
     delivered_at: Instant,
 }
 
@@ -52,13 +52,9 @@ impl ReadAhead {
             busy: Duration::ZERO,
             busy_since: None,
             interval: Duration::MAX,
-            receives: [Duration::ZERO; 2],
+            commit_time: Duration::ZERO,
             delivered_at: now,
         }
-    }
-
-    pub(super) fn record_receive(&mut self, duration: Duration) {
-        self.receives = [self.receives[1], duration];
     }
 
     pub(super) fn record_delivered(&mut self, now: Instant) {
@@ -74,16 +70,12 @@ impl ReadAhead {
         }
     }
 
-    fn commit_time(&self) -> Duration {
-        self.receives[0].min(self.receives[1])
-    }
-
     fn stall_time(&self) -> Duration {
         self.lead * STALL_FACTOR
     }
 
     /// Returns the number of messages to request beyond the consumer's credit.
-    pub(super) fn count(&mut self, now: Instant) -> u32 {
+    pub(super) fn count(&mut self, now: Instant, commit_time: impl FnOnce() -> Duration) -> u32 {
         if let Some(since) = &mut self.busy_since {
             self.busy += now - std::mem::replace(since, now);
         }
@@ -91,10 +83,10 @@ impl ReadAhead {
         if now < self.since {
             (self.settled, self.busy) = (0, Duration::ZERO);
         } else if has_sample && now >= self.since + WINDOW {
-            self.interval = self.busy / self.settled.max(1);
+            (self.interval, self.commit_time) = (self.busy / self.settled.max(1), commit_time());
             (self.since, self.settled, self.busy) = (now, 0, Duration::ZERO);
         }
-        let horizon = (self.lead + self.commit_time() * 2).min(HORIZON_MAX);
+        let horizon = (self.lead + self.commit_time * 2).min(HORIZON_MAX);
         // A slower consumer would gain little, or often count as stalled.
         if self.interval >= horizon.min(self.stall_time()) / 2 {
             return 0;
@@ -104,7 +96,7 @@ impl ReadAhead {
 
     /// Returns when to give up buffered messages, unless the consumer takes another one first.
     pub(super) fn deadline(&self, arrived_at: Instant) -> Instant {
-        let hold = (self.stall_time() + self.commit_time() * 6).min(HOLD_MAX);
+        let hold = (self.stall_time() + self.commit_time * 6).min(HOLD_MAX);
         (arrived_at + hold).min(self.delivered_at.max(arrived_at) + self.stall_time())
     }
 
@@ -124,15 +116,15 @@ mod tests {
 
     /// Runs a consumer that waits a commit for each message, and returns the resulting count.
     async fn run(ahead: &mut ReadAhead, work_us: u64, commit_ms: u64) -> u32 {
+        let commit_time = || Duration::from_millis(commit_ms);
         for _ in 0..500 {
-            advance(Duration::from_millis(commit_ms)).await;
-            ahead.record_receive(Duration::from_millis(commit_ms));
+            advance(commit_time()).await;
             ahead.record_delivered(Instant::now());
             advance(Duration::from_micros(work_us)).await;
             ahead.record_settled(0);
-            ahead.count(Instant::now());
+            ahead.count(Instant::now(), commit_time);
         }
-        ahead.count(Instant::now())
+        ahead.count(Instant::now(), commit_time)
     }
 
     #[tokio::test(start_paused = true)]

@@ -71,6 +71,13 @@ impl Queues {
         HEARTBEAT_INTERVAL_MAX.min(millis(settings.consumer_timeout_ms()) / 3)
     }
 
+    /// Returns how long it takes to lease messages for a consumer of this node.
+    #[must_use]
+    pub fn lease_time(&self, consumer: &Attachment) -> Duration {
+        let location = consumer.state().location;
+        location.map_or(Duration::ZERO, |it| self.node.router.command_time(it.shard))
+    }
+
     /// Like [`attach`](Self::attach), but does nothing if the leader would only count the consumer
     /// in memory.
     ///
