@@ -32,6 +32,9 @@ pub struct Hello {
     /// Whether the node that accepts the connection reassembles FRAGMENT frames.
     #[prost(bool, tag = "8")]
     pub accepts_fragments: bool,
+    /// Whether the connecting node uses a relay, because its direct link is cut.
+    #[prost(bool, tag = "9")]
+    pub is_relayed: bool,
 }
 /// A node's clocks, in milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -872,7 +875,7 @@ pub struct Fitness {
     /// Duration of the last disk syncs.
     #[prost(uint64, tag = "2")]
     pub sync_ms: u64,
-    /// The nodes to which this one has no working link, although a majority has one.
+    /// The nodes to which this one has no working link and no relay, although a majority has a link.
     #[prost(uint32, repeated, tag = "3")]
     pub cut_nodes: ::prost::alloc::vec::Vec<u32>,
     /// Set while the node is much slower than a majority of the nodes.
@@ -902,6 +905,9 @@ pub mod fitness {
         /// Whether the last connection was closed instead of timing out, as when the peer exits.
         #[prost(bool, tag = "5")]
         pub closed: bool,
+        /// Whether the link is connected through a third node, because it is cut.
+        #[prost(bool, tag = "6")]
+        pub relayed: bool,
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Slowness {

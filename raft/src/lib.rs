@@ -58,8 +58,8 @@ pub use self::disk::Disk;
 pub use self::error::{ControlError, FatalError, ProposeError, ReadError, StartError};
 pub use self::host::{Clock, Dialer, FatalHook, LOOKUP_TIMEOUT};
 pub use self::link::{
-    ForeignCaller, ForeignCallers, LinkState, PeerChannel, RaftService, RecipientCheck,
-    is_misdirected,
+    ForeignCaller, ForeignCallers, LinkState, PeerChannel, RaftService, RecipientCheck, Relay,
+    RelayChannels, RelayLookup, is_misdirected,
 };
 pub use self::log::transfers::CopyProgress;
 pub use self::machine::{Machine, MachineFactory, Stamp};

@@ -3,7 +3,7 @@
 //! gRPC stream, in which queued frames are batched.
 //!
 //! `client` connects and sends requests; `server` responds. `snapshot` and `ranges` use a separate
-//! connection for each transfer, so that they do not delay entries.
+//! connection for each transfer, so that they do not delay entries. `relay` bridges a cut link.
 
 mod catch_up;
 mod client;
@@ -18,6 +18,7 @@ mod peers;
 mod quorum_probe;
 pub(crate) mod ranges;
 mod recipient;
+mod relay;
 mod server;
 mod snapshot;
 #[cfg(test)]
@@ -39,6 +40,7 @@ pub use self::foreign::{ForeignCaller, ForeignCallers};
 pub(crate) use self::network::NetworkFactory;
 pub(crate) use self::quorum_probe::QuorumProbe;
 pub use self::recipient::{PeerChannel, RecipientCheck, is_misdirected};
+pub use self::relay::{Relay, RelayChannels, RelayLookup};
 pub use self::server::RaftService;
 
 /// The version of the link protocol.

@@ -15,7 +15,9 @@ use kontiki_log::Log;
 use kontiki_proto::node::peer_server::PeerServer;
 use kontiki_proto::node::raft_server::RaftServer;
 use kontiki_queues::{Events, Queues};
-use kontiki_raft::{Clock, Committer, Dialer, FatalHook, RaftService, RecipientCheck};
+use kontiki_raft::{
+    Clock, Committer, Dialer, FatalHook, RaftService, RecipientCheck, Relay, RelayLookup,
+};
 use kontiki_schemas::Schemas;
 use kontiki_shards::memory::Memory;
 use kontiki_shards::{Error, InvalidOption, Node, Options, Tasks};
@@ -314,6 +316,12 @@ impl Broker {
             .max_decoding_message_size(limit)
             .max_encoding_message_size(limit);
         InterceptedService::new(server, self.node().raft.recipient_check())
+    }
+
+    /// Wraps a service of the peer listener, so that it also relays calls to other nodes.
+    #[must_use]
+    pub fn relay<S>(&self, service: S, lookup: RelayLookup) -> Relay<S> {
+        self.node().raft.relay(service, lookup)
     }
 
     /// Checks that the node can serve clients: its replicas have caught up since startup, and the

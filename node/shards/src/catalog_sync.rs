@@ -162,8 +162,8 @@ impl Node {
             let rpc = tokio::select! {
                 biased;
                 rpc = tokio::time::timeout_at(limit, client.barrier(request)) => rpc,
-                // Stop waiting for the old leader as soon as a new one is elected.
-                _ = self.router.successor(shard, leader) => return None,
+                // Stop waiting for the old leader as soon as a new one is elected, or it is relayed.
+                _ = self.router.redirection(shard, leader) => return None,
             };
             rpc.ok()?.ok()?.into_inner()
         };

@@ -12,7 +12,8 @@ use kontiki_storage::id::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::contact::Contact;
+use self::connect::clock_request;
+use super::contact::{Contact, LinkState};
 use super::outbox::{Outbox, Priority, RECEIPT_SESSION};
 use crate::clocks::Clocks;
 use crate::host::Dialer;
@@ -69,6 +70,10 @@ pub(crate) struct Links {
 pub(crate) struct Link {
     pub(crate) node: NodeId,
     address: watch::Sender<String>,
+    /// The address of the node that relays the current connection.
+    pub(super) relay_address: watch::Sender<Option<String>>,
+    /// Each value is a request to reconnect through that node.
+    pub(super) relay_requests: watch::Sender<NodeId>,
     /// The address that the peer advertised when it last connected to this node.
     advertised: Mutex<Option<String>>,
     connection: Mutex<Option<Connection>>,
@@ -92,6 +97,9 @@ struct Connection {
     outbox: Arc<Outbox>,
     calls: BTreeMap<u64, oneshot::Sender<Frame>>,
     streams: BTreeMap<u64, mpsc::Sender<Frame>>,
+    received_at: Instant,
+    /// The callers that wait for any response.
+    listeners: Vec<oneshot::Sender<()>>,
 }
 
 /// A stream of AppendEntries requests on the connection to a peer.
@@ -231,6 +239,8 @@ impl Links {
                     let link = Arc::new(Link {
                         node: *node,
                         address: watch::channel(address.clone()).0,
+                        relay_address: watch::Sender::new(None),
+                        relay_requests: watch::Sender::new(*node),
                         advertised: Mutex::default(),
                         connection: Mutex::new(None),
                         lost_at: Mutex::default(),
@@ -259,8 +269,22 @@ impl Link {
         self.connection.lock().expect("nothing panics under this lock")
     }
 
+    /// Returns the address to which calls for the peer are sent: its own, or its relay's.
     pub(crate) fn address(&self) -> String {
-        self.address.borrow().clone()
+        self.relay_address.borrow().clone().unwrap_or_else(|| self.address.borrow().clone())
+    }
+
+    /// Returns the peer's address, if the link is up without a relay.
+    pub(super) fn direct_address(&self) -> Option<String> {
+        (self.is_up() && !self.is_relayed()).then(|| self.address.borrow().clone())
+    }
+
+    fn is_relayed(&self) -> bool {
+        self.relay_address.borrow().is_some()
+    }
+
+    pub(super) fn state(&self) -> LinkState {
+        LinkState { is_relayed: self.is_relayed(), ..self.contact().state(self.node) }
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -285,7 +309,8 @@ impl Link {
     }
 
     fn disconnect(&self) {
-        self.contact().on_disconnected();
+        let was_relayed = self.relay_address.send_replace(None).is_some();
+        self.contact().on_disconnected(was_relayed);
         // Dropping the connection's state fails all requests and streams that are waiting on it.
         if let Some(connection) = self.lock().take() {
             connection.outbox.close();
@@ -295,6 +320,10 @@ impl Link {
     fn deliver(&self, frames: Vec<Frame>) {
         let mut guard = self.lock();
         let Some(connection) = guard.as_mut() else { return };
+        connection.received_at = Instant::now();
+        for listener in connection.listeners.drain(..) {
+            let _ = listener.send(());
+        }
         for frame in frames {
             if frame.session == RECEIPT_SESSION {
                 connection.outbox.on_receipt();
@@ -306,6 +335,32 @@ impl Link {
                 let _ = call.send(frame);
             }
         }
+    }
+
+    /// See [`RaftNode::responds_since`](crate::RaftNode::responds_since).
+    pub(super) async fn responds_since(
+        &self,
+        links: &Links,
+        since: Instant,
+        silence_max: Duration,
+    ) -> Option<bool> {
+        let (listener, response) = oneshot::channel();
+        let deadline = {
+            let mut guard = self.lock();
+            let connection = guard.as_mut()?;
+            let deadline = connection.received_at + silence_max;
+            if connection.received_at >= since || Instant::now() >= deadline {
+                return Some(connection.received_at >= since);
+            }
+            if connection.listeners.is_empty() {
+                let session = self.sessions.fetch_add(1, Ordering::Relaxed);
+                // If the queue is full, its requests will cause responses.
+                let _ = connection.control.try_send(Frame { session, ..clock_request(links) });
+            }
+            connection.listeners.push(listener);
+            deadline
+        };
+        Some(matches!(tokio::time::timeout_at(deadline, response).await, Ok(Ok(()))))
     }
 
     fn unreachable(&self, reason: &str) -> Unreachable {

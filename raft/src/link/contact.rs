@@ -33,6 +33,8 @@ pub struct LinkState {
     pub delay: Duration,
     /// Whether the last connection was closed instead of timing out, as when the peer exits.
     pub is_closed: bool,
+    /// Whether the link is connected through a third node.
+    pub is_relayed: bool,
 }
 
 /// The round trips of one poll interval.
@@ -49,11 +51,19 @@ pub(super) struct Contact {
     /// The number of samples on the current connection.
     polls: usize,
     is_closed: bool,
+    /// When the peer last connected to this node through a relay.
+    pub(super) peer_relayed_at: Option<Instant>,
 }
 
 impl Contact {
     pub(super) fn new() -> Self {
-        Self { responded_at: Instant::now(), samples: VecDeque::new(), polls: 0, is_closed: false }
+        Self {
+            responded_at: Instant::now(),
+            samples: VecDeque::new(),
+            polls: 0,
+            is_closed: false,
+            peer_relayed_at: None,
+        }
     }
 
     pub(super) fn on_connected(&mut self) {
@@ -83,8 +93,10 @@ impl Contact {
         self.samples.iter().take(self.polls.min(SAMPLES_MAX / 2)).map(|it| it.poll).min()
     }
 
-    pub(super) fn on_disconnected(&mut self) {
-        (self.polls, self.is_closed) = (0, self.responded_at.elapsed() < POLL_INTERVAL * 2);
+    pub(super) fn on_disconnected(&mut self, was_relayed: bool) {
+        // A relayed connection also closes when the relay exits.
+        self.is_closed = !was_relayed && self.responded_at.elapsed() < POLL_INTERVAL * 2;
+        self.polls = 0;
     }
 
     pub(super) fn state(&self, node: NodeId) -> LinkState {
@@ -99,6 +111,7 @@ impl Contact {
             round_trip: self.shortest().filter(|_| self.polls >= SAMPLES_MIN),
             delay: long.max(overdue),
             is_closed: self.is_closed,
+            is_relayed: false,
         }
     }
 }
@@ -139,11 +152,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_ends_after_a_silence_was_not_closed() {
-        for (silence_ms, is_closed) in [(900, true), (5_000, false)] {
+    async fn a_connection_that_ends_after_a_silence_or_at_a_relay_was_not_closed() {
+        for (silence_ms, was_relayed, is_closed) in
+            [(900, false, true), (5_000, false, false), (900, true, false)]
+        {
             let mut contact = Contact::new();
             tokio::time::advance(Duration::from_millis(silence_ms)).await;
-            contact.on_disconnected();
+            contact.on_disconnected(was_relayed);
             assert_eq!(contact.state(NodeId(2)).is_closed, is_closed);
             contact.on_connected();
             assert!(!contact.state(NodeId(2)).is_closed);

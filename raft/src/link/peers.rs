@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_storage::id::NodeId;
+use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use super::{LinkState, PeerChannel, RecipientCheck};
 use crate::node::RaftNode;
 
 impl RaftNode {
-    /// Returns the address at which this node is currently connected to `node`. If it is not
-    /// connected, returns `recorded`, the possibly older address from the catalog.
+    /// Returns the address at which this node is currently connected to `node`, which may be a
+    /// relay's. Otherwise returns `recorded`, the possibly older address from the catalog.
     #[must_use]
     pub fn peer_address(&self, node: NodeId, recorded: &str) -> String {
         let link = self.0.links.get(node).filter(|link| link.is_up());
@@ -43,7 +44,24 @@ impl RaftNode {
     /// Returns the state of the link to each peer.
     #[must_use]
     pub fn link_states(&self) -> Vec<LinkState> {
-        self.0.links.all().iter().map(|link| link.contact().state(link.node)).collect()
+        self.0.links.all().iter().map(|link| link.state()).collect()
+    }
+
+    /// Whether `node` has responded to anything since `since`. Otherwise asks for a response, and
+    /// waits until the node has been silent for `silence_max`. `None` if the link is down.
+    pub async fn responds_since(
+        &self,
+        node: NodeId,
+        since: Instant,
+        silence_max: Duration,
+    ) -> Option<bool> {
+        self.0.links.get(node)?.responds_since(&self.0.links, since, silence_max).await
+    }
+
+    /// Returns the recent round-trip time to a connected peer.
+    #[must_use]
+    pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.0.links.get(node)?.state().round_trip
     }
 
     /// Recent round-trip times to the connected peers.

@@ -19,8 +19,10 @@ use tonic::{Request, Status};
 
 use super::Links;
 
-const TO_NODE: &str = "kontiki-to-node";
-const TO_CLUSTER: &str = "kontiki-to-cluster";
+pub(super) const TO_NODE: &str = "kontiki-to-node";
+pub(super) const TO_CLUSTER: &str = "kontiki-to-cluster";
+/// The request header that asks another node to [relay](super::relay) a call to its recipient.
+pub(super) const RELAY: &str = "kontiki-relay";
 /// The response header that marks a call as rejected because it reached the wrong node.
 const MISDIRECTED: &str = "kontiki-misdirected";
 
@@ -38,6 +40,7 @@ pub struct PeerChannel {
     address: Arc<str>,
     node: HeaderValue,
     cluster: Option<HeaderValue>,
+    pub(super) is_relayed: bool,
     is_misdirected: Option<Arc<AtomicBool>>,
 }
 
@@ -49,6 +52,9 @@ impl PeerChannel {
             address: address.into(),
             node: HeaderValue::from(node.0),
             cluster: HeaderValue::try_from(links.cluster()).ok().filter(|id| !id.is_empty()),
+            is_relayed: links
+                .get(node)
+                .is_some_and(|link| link.relay_address.borrow().as_deref() == Some(address)),
             is_misdirected: None,
         }
     }
@@ -74,6 +80,9 @@ impl Service<http::Request<Body>> for PeerChannel {
         request.headers_mut().insert(TO_NODE, self.node.clone());
         if let Some(cluster) = &self.cluster {
             request.headers_mut().insert(TO_CLUSTER, cluster.clone());
+        }
+        if self.is_relayed {
+            request.headers_mut().insert(RELAY, HeaderValue::from_static("1"));
         }
         let response = self.channel.call(request);
         let (links, address) = (Arc::clone(&self.links), Arc::clone(&self.address));

@@ -91,7 +91,8 @@ impl RaftService {
         })?;
         // Remember the caller's address before rejecting a connection meant for another node. If
         // nodes have swapped addresses, this is how they learn the new ones.
-        if let Some(link) = self.node.0.links.get(NodeId(hello.from_node)) {
+        let link = self.node.0.links.get(NodeId(hello.from_node));
+        if let Some(link) = &link {
             *link.advertised() = Some(hello.peer_address.clone()).filter(|at| !at.is_empty());
         }
         if hello.to_node != self.node.node().0 {
@@ -100,6 +101,9 @@ impl RaftService {
                 "expected node {remote} at this address, but found node {local}; check the \
                  advertised addresses"
             )));
+        }
+        if let Some(link) = link.filter(|_| hello.is_relayed) {
+            link.contact().peer_relayed_at = Some(tokio::time::Instant::now());
         }
         Ok(NodeId(hello.from_node))
     }
@@ -187,6 +191,7 @@ impl RaftRpc for RaftService {
             clock: Some(self.node.0.clocks.reading()),
             peer_address: String::new(),
             accepts_fragments: true,
+            is_relayed: false,
         };
         let (responses, frames) = mpsc::channel(self.node.0.options.link_frames_max);
         let reader = LinkReader {

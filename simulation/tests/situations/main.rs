@@ -3,6 +3,7 @@
 
 #![cfg(test)]
 
+mod cut_links;
 mod expiry;
 mod setup;
 

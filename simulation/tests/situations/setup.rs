@@ -29,6 +29,10 @@ pub struct Situation {
 impl Situation {
     /// Starts three initial members, and lets further nodes join. Node 1 leads both shards.
     pub fn start(nodes: u32) -> Self {
+        Self::start_with(nodes, |_| {})
+    }
+
+    pub fn start_with(nodes: u32, configure: impl FnOnce(&mut SeedParams)) -> Self {
         entropy::arm(SEED);
         let raft = kontiki_raft::Options {
             // A stopped follower soon needs a copy, and only that reads the leader's batches.
@@ -37,7 +41,7 @@ impl Situation {
             scrub_bytes_per_second: 0,
             ..kontiki_raft::Options::default()
         };
-        let params = SeedParams {
+        let mut params = SeedParams {
             bootstrap_nodes: 3,
             latency_max: Duration::from_millis(2),
             link_bytes_per_ms: 1 << 20,
@@ -54,6 +58,7 @@ impl Situation {
             },
             ..SeedParams::unmixed(SEED, Profile::Calm, Some(nodes), None)
         };
+        configure(&mut params);
         let mut started = Self { cluster: Cluster::new(params, Trace::default()) };
         started.wait_healthy();
         started.run(async {

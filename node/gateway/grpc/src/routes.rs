@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_gateway::definitions::DefinitionHandler;
+use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_proto::latest::access_server::AccessServer;
 use kontiki_proto::latest::backup_server::BackupServer;
 use kontiki_proto::latest::cluster_server::ClusterServer;
@@ -164,5 +165,7 @@ fn add_standard_services(
 /// The services for other nodes.
 #[must_use]
 pub fn peer_routes(broker: &Broker) -> Routes {
-    Routes::new(broker.raft_service()).add_service(broker.peer_service())
+    let lookup = |extensions: &http::Extensions| extensions.get::<PeerInfo>()?.shared(Arc::default);
+    Routes::new(broker.relay(broker.raft_service(), lookup))
+        .add_service(broker.relay(broker.peer_service(), lookup))
 }

@@ -31,6 +31,9 @@ const FULL_LINK_RATE: f64 = 128_000.0;
 const FULL_LINK_TTL: Duration = Duration::from_secs(25);
 /// The time for which it must carry that rate, so that one large entry does not count.
 const FULL_LINK_MIN: Duration = Duration::from_secs(1);
+/// Both ends of a cut link are demoted if it has no relay after this time and a few round trips.
+/// It includes the delay of the other end's report.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which an idle node with a slow disk tests whether the disk has recovered.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -38,9 +41,12 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     Fit,
-    /// Its disk or network is much slower than that of most nodes. Only a minority has this rank.
+    /// It is the end of a relayed link that gives up its leaderships.
+    Relayed,
+    /// Its disk or network is much slower than that of most nodes. Only a minority has this rank or
+    /// the previous one.
     Slow,
-    /// It has no working link to this number of nodes that the others reach.
+    /// It has no working link, and no relay, to this number of nodes that the others reach.
     PartlyConnected(usize),
     LowDisk,
     /// It has working links to no majority of the nodes.
@@ -61,6 +67,8 @@ struct State {
     peers: BTreeMap<NodeId, (Instant, Fitness)>,
     /// The minority that has been slow for the longest time.
     slow_nodes: Vec<NodeId>,
+    /// The demoted ends of relayed links, and the peers that this node reaches through a relay.
+    relayed_nodes: Vec<u32>,
     /// The nodes to which this one has no working link, although it may still be connected.
     lost_nodes: Vec<u32>,
     is_isolated: bool,
@@ -70,7 +78,8 @@ struct State {
 #[derive(Default)]
 struct History {
     demotion: Demotion,
-    cut_nodes: Vec<u32>,
+    /// The time for which the link to each of these nodes has been cut.
+    cuts: BTreeMap<u32, Duration>,
     isolation: Duration,
     delayed_bytes: u64,
     /// The time for which the links have been full.
@@ -95,6 +104,7 @@ impl Cluster {
             round_trip_ms: link.round_trip.map(millis),
             delay_ms: millis(link.delay),
             closed: link.is_closed,
+            relayed: link.is_relayed,
         });
         let (links, sync_ms) = (links.collect(), millis(self.0.raft.last_syncs().0));
         Fitness { links, sync_ms, ..self.judgment().own.clone() }
@@ -127,6 +137,7 @@ impl Cluster {
                 Rank::PartlyConnected(report.cut_nodes.len())
             }
             Some(_) if state.slow_nodes.contains(&node) => Rank::Slow,
+            Some(_) if state.relayed_nodes.contains(&node.0) => Rank::Relayed,
             Some(_) => Rank::Fit,
         }
     }
@@ -161,21 +172,42 @@ impl Cluster {
             round_trip_max_ms: millis(raft.round_trips(1)),
         };
         let in_minority = evidence.is_in_minority();
-        // One observation may stem from a link that is being reopened.
-        let previous = std::mem::replace(&mut history.cut_nodes, evidence.cut_nodes());
-        let mut cut_nodes = history.cut_nodes.clone();
-        cut_nodes.retain(|it| previous.contains(it) && !mutant::is(Mutant::LeadWhilePartlyCut));
+        let cut_nodes = self.relay_cut_links(history, &evidence, elapsed);
         if !in_minority && !mutant::is(Mutant::LeadWhileSlow) {
             self.judge_speed(history, &evidence, elapsed);
         }
         let is_isolated =
             self.judge_isolation(history, in_minority && evidence.others_have_quorum(), elapsed);
         let slowness = history.demotion.slowness();
-        let slow_nodes = evidence.slow_nodes(slowness).into_iter().map(NodeId).collect();
+        let slow_nodes = evidence.slow_nodes(slowness);
+        let mut relayed_nodes = evidence.relayed_nodes(&slow_nodes);
+        // Handing over to the other end would leave as much to relay.
+        relayed_nodes.extend(own.links.iter().filter(|link| link.relayed).map(|link| link.node));
+        let slow_nodes = slow_nodes.into_iter().map(NodeId).collect();
         let (lost_nodes, mut state) = (evidence.lost_nodes(), self.judgment());
         let stopping = state.own.stopping;
         let own = Fitness { cut_nodes, slowness, in_minority, stopping, ..Fitness::default() };
-        *state = State { own, peers, slow_nodes, lost_nodes, is_isolated };
+        *state = State { own, peers, slow_nodes, relayed_nodes, lost_nodes, is_isolated };
+    }
+
+    /// Asks for a relay for each cut link, and returns the far ends of those that got none in time.
+    fn relay_cut_links(
+        &self,
+        history: &mut History,
+        evidence: &Evidence<'_>,
+        elapsed: Duration,
+    ) -> Vec<u32> {
+        let cut = evidence.cut_nodes().into_iter();
+        let cut = cut.filter(|_| !mutant::is(Mutant::LeadWhilePartlyCut));
+        let age = |node| history.cuts.get(&node).map_or(Duration::ZERO, |age| *age + elapsed);
+        history.cuts = cut.map(|node| (node, age(node))).collect();
+        for node in history.cuts.keys().copied() {
+            if let Some(relay) = evidence.relay_to(node) {
+                self.0.raft.request_relay(NodeId(node), NodeId(relay));
+            }
+        }
+        let timeout = RELAY_TIMEOUT + self.0.raft.round_trips(6);
+        history.cuts.iter().filter(|(_, age)| **age >= timeout).map(|(node, _)| *node).collect()
     }
 
     fn judge_speed(&self, history: &mut History, evidence: &Evidence<'_>, elapsed: Duration) {

@@ -19,7 +19,7 @@ use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::read::{self as rows, MessageState};
 use kontiki_state::queue::{Acquire, Command, Reply, Totals};
 use kontiki_storage::View;
-use kontiki_storage::id::{Offset, PartitionId};
+use kontiki_storage::id::{NodeId, Offset, PartitionId};
 use kontiki_storage::key::Space;
 use tokio::time::Instant;
 
@@ -42,8 +42,10 @@ const PEEKED_OFFSETS_MAX: u64 = 20_000;
 const PEEKED_BATCHES: usize = 256;
 /// The pause before a polling consumer is attached again.
 const REATTACH_BACKOFF: Duration = Duration::from_millis(10);
-/// A long poll gets no messages once its node has been silent for this long. A working link is
-/// polled every second.
+/// A long poll that has waited for longer gets messages only if its node still responds.
+const POLL_RECENT: Duration = Duration::from_millis(20);
+/// The silence after which that response is no longer awaited. A working link is polled every
+/// second.
 const POLL_SILENCE_MAX: Duration = Duration::from_secs(2);
 
 impl Queues {
@@ -186,13 +188,22 @@ async fn receive(
 
 /// Whether the response to a long poll would probably be lost, which would cost its messages an
 /// attempt. The connection's keepalive ends such a poll much later.
-fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive) -> bool {
-    let is_silent = |node| {
-        let links = reading.node.raft.link_states();
-        links.iter().any(|link| link.node.0 == node && link.silence >= POLL_SILENCE_MAX)
-    };
+async fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive) -> bool {
+    let remote = receive.polling_node.map(NodeId).filter(|node| *node != reading.node.id);
+    let Some(node) = remote else { return false };
     // The request itself shows that its node was connected.
-    reading.started.elapsed() >= POLL_SILENCE_MAX && receive.polling_node.is_some_and(is_silent)
+    let commit_time = reading.replica.commit_time().duration;
+    let Some(waited) = reading.started.elapsed().checked_sub(commit_time + POLL_RECENT) else {
+        return false;
+    };
+    if reading.node.raft.has_reconnected(node, reading.started) {
+        return true;
+    }
+    // Usually that node has just responded to the lease's entry, so this needs no round trip.
+    let since = reading.started + POLL_RECENT + waited;
+    let responds = reading.node.raft.responds_since(node, since, POLL_SILENCE_MAX).await;
+    // The link from this node may still be opening.
+    !responds.unwrap_or(waited < POLL_SILENCE_MAX)
 }
 
 /// Like [`lease`], but attaches a polling consumer again if it has just timed out, and leases
@@ -212,8 +223,11 @@ async fn lease_attached(
             {
                 tokio::time::sleep(REATTACH_BACKOFF).await
             }
-            // Dropping the leases returns their messages.
-            Ok(_) if is_cut_off(reading, receive) => {
+            Ok(leased) if !leased.grants().is_empty() => {
+                if !is_cut_off(reading, receive).await {
+                    return Ok(leased);
+                }
+                // Dropping the leases returns their messages.
                 let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
                 return Ok(LeaseGuard::new(reading.node, shard, queue, Vec::new()));
             }

@@ -79,8 +79,17 @@ impl Router {
         LeaderWatch { role, hints: self.0.hints.subscribe() }
     }
 
-    /// Resolves when a node other than `former` is known to lead.
-    pub async fn successor(&self, shard: ShardId, former: NodeId) -> NodeId {
+    /// Resolves when a pending call to `former` should be repeated, and returns where: another node
+    /// leads, or `former` is now reached through a relay.
+    pub async fn redirection(&self, shard: ShardId, former: NodeId) -> NodeId {
+        tokio::select! {
+            biased;
+            leader = self.successor(shard, former) => leader,
+            () = self.0.raft.relayed(former) => former,
+        }
+    }
+
+    async fn successor(&self, shard: ShardId, former: NodeId) -> NodeId {
         loop {
             let mut leader_watch = self.leader_watch(shard);
             if let Some(leader) = self.leader(shard).filter(|leader| *leader != former) {

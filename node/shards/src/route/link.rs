@@ -49,13 +49,14 @@ struct PeerConnection {
 impl PeerConnection {
     /// The connection's own keepalive must tolerate a full link, so the control connection detects
     /// a network failure much earlier.
+    fn is_lost(&self, router: &Router) -> bool {
+        let since_lost = router.0.raft.since_link_lost(self.node);
+        self.connection.is_misdirected.load(Ordering::Relaxed)
+            || since_lost.is_some_and(|it| it < self.created.elapsed())
+    }
+
     fn is_usable(&self, router: &Router) -> bool {
-        !self.connection.is_misdirected.load(Ordering::Relaxed)
-            && router
-                .0
-                .raft
-                .since_link_lost(self.node)
-                .is_none_or(|it| it >= self.created.elapsed())
+        !self.is_lost(router)
             && router.peer_address(self.node).is_some_and(|it| it == self.connection.address)
     }
 }
@@ -108,6 +109,14 @@ impl Link {
 
     pub(super) fn is_usable(&self, router: &Router) -> bool {
         self.stream.peer.is_usable(router)
+    }
+
+    /// Whether the proposals in flight can still be answered, although the address has changed.
+    pub(super) fn can_drain(&self, router: &Router) -> bool {
+        let Stream { peer, is_accepted, .. } = &*self.stream;
+        is_accepted.load(Ordering::Acquire)
+            && !peer.is_lost(router)
+            && router.0.raft.reachable(peer.node)
     }
 
     pub(super) fn is_half_free(&self) -> bool {

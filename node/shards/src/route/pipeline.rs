@@ -324,8 +324,10 @@ impl Pipeline {
                 state.is_fencing = true;
                 return Step::Fence { former, leader };
             }
-            if state.link.as_ref().is_some_and(|link| !link.is_usable(router)) {
-                self.fail_link(state, former, "its connection was lost");
+            match state.link.as_ref().filter(|link| !link.is_usable(router)) {
+                Some(link) if link.can_drain(router) => state.window.close_round(),
+                Some(_) => self.fail_link(state, former, "its connection was lost"),
+                None => {}
             }
             if !target.has_quorum && !state.window.held.is_empty() {
                 state.window.close_round();
@@ -401,7 +403,7 @@ impl Pipeline {
                 last = timeout(within, self.send_fence(router, leader, fence, within)) => {
                     last.ok().flatten()
                 }
-                _ = router.successor(self.shard, leader) => None,
+                _ = router.redirection(self.shard, leader) => None,
             };
             if let Some(last) = last {
                 self.lock().window.fenced(last);

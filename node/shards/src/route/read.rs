@@ -165,7 +165,7 @@ impl Router {
             shared.receive(read, deliveries).await.map(tonic::Response::new)
         };
         let moved = async {
-            let leader = self.successor(shard, node).await;
+            let leader = self.redirection(shard, node).await;
             if options.retries == Retries::Unsafe {
                 // Give a live former leader time to respond with its result or "not leader".
                 tokio::time::sleep(self.failover_grace()).await;

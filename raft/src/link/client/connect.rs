@@ -12,13 +12,12 @@ use kontiki_storage::id::ReplicaId;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Streaming;
-use tonic::transport::Channel;
 
 use super::{Connection, DISCONNECTED_ERROR, Link, Links};
 use crate::clocks::POLL_INTERVAL;
 use crate::host::LOOKUP_TIMEOUT;
 use crate::link::outbox::Outbox;
-use crate::link::{VERSION, outgoing};
+use crate::link::{PeerChannel, VERSION, outgoing};
 use crate::mutant::{self, Mutant};
 
 /// The initial reconnect backoff.
@@ -28,6 +27,18 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 /// The pause between the probes of a link that may be losing packets.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+/// A relay is left after this many successful probes of the direct link, one a second, because
+/// another cut would pause the writes for seconds.
+const REPAIR_PROBES: u32 = 10;
+
+/// The responses of the control and of the data connection, and the queue of the latter.
+type Streams = (Streaming<Frames>, Streaming<Frames>, Arc<Outbox>);
+
+#[derive(Clone, Copy)]
+enum Route<'a> {
+    Direct(&'a str),
+    Relay(&'a str),
+}
 
 /// Keeps the link to a peer up, until the peer is removed.
 pub(super) async fn maintain(
@@ -35,40 +46,110 @@ pub(super) async fn maintain(
     link: Weak<Link>,
     mut address: watch::Receiver<String>,
 ) {
-    let (mut wait, mut stalled_at) = (RETRY_MIN, None);
+    let (mut stalled_at, mut repaired, mut failed_relay) = (None, None, None);
     loop {
-        let target = address.borrow_and_update().clone();
+        // A change during a repair must still end the new connection.
+        let target =
+            if repaired.is_some() { address.borrow() } else { address.borrow_and_update() }.clone();
         let Some(link) = link.upgrade().filter(|_| !target.is_empty()) else { return };
-        if !links.cluster().is_empty() {
-            match Box::pin(connect(&links, &link, &target)).await {
-                Ok((control, data, outbox)) => {
-                    wait = RETRY_MIN;
-                    let reason = tokio::select! {
-                        biased;
-                        reason = receive(&link, control) => reason,
-                        reason = receive(&link, data) => format!("data connection: {reason}"),
-                        _ = address.changed() => "peer removed, or its address changed".to_owned(),
-                        () = poll_until_stalled(&links, &link, &outbox) => {
-                            wait = stall_pause(&links, stalled_at.replace(Instant::now()));
-                            "the peer responds, but receives no entries".to_owned()
-                        }
-                    };
-                    tracing::info!(peer = %link.node, %reason, "peer connection lost");
-                    *link.lost_at() = Some(Instant::now());
-                    link.disconnect();
-                    links.lost.send_replace(Some(link.node));
-                }
-                Err(reason) => {
-                    tracing::debug!(peer = %link.node, %target, %reason, "connect failed");
-                    // Drop the cached gRPC channel, which would stay connected to the node that
-                    // just rejected the handshake.
-                    links.redial(&target);
-                }
+        let (control, data, outbox) = match repaired.take() {
+            Some(streams) => streams,
+            None => tokio::select! {
+                biased;
+                _ = address.changed() => continue,
+                streams = Box::pin(connect_directly(&links, &link, &target)) => streams,
+                streams = Box::pin(connect_relayed(&links, &link, failed_relay.clone())) => streams,
+            },
+        };
+        let (mut pause, mut relay_requests) = (RETRY_MIN, link.relay_requests.subscribe());
+        let is_relayed = link.is_relayed();
+        let reason = tokio::select! {
+            biased;
+            reason = receive(&link, control) => reason,
+            reason = receive(&link, data) => format!("data connection: {reason}"),
+            _ = address.changed() => "peer removed, or its address changed".to_owned(),
+            _ = relay_requests.changed() => "the peer responds only to other nodes".to_owned(),
+            () = wait_for_silence(&links, &link), if is_relayed => "no response".to_owned(),
+            streams = Box::pin(connect_repaired(&links, &link, &target)), if is_relayed => {
+                // The link stays up, so that forwarded calls can finish through the relay.
+                outbox.close();
+                repaired = Some(streams);
+                continue;
+            }
+            () = poll_until_stalled(&links, &link, &outbox) => {
+                pause = stall_pause(&links, stalled_at.replace(Instant::now()));
+                "the peer responds, but receives no entries".to_owned()
+            }
+        };
+        tracing::info!(peer = %link.node, %reason, "peer connection lost");
+        failed_relay = link.relay_address.borrow().clone();
+        *link.lost_at() = Some(Instant::now());
+        link.disconnect();
+        links.lost.send_replace(Some(link.node));
+        drop(link);
+        sleep(pause).await;
+    }
+}
+
+/// Tries the peer's own address until it is connected.
+async fn connect_directly(links: &Arc<Links>, link: &Link, address: &str) -> Streams {
+    let mut wait = RETRY_MIN;
+    loop {
+        if !links.cluster().is_empty()
+            && let Some(streams) = connect(links, link, Route::Direct(address)).await
+        {
+            return streams;
+        }
+        wait = (wait * 2).min(RETRY_MAX);
+        sleep(wait).await;
+    }
+}
+
+/// Tries each relay that is requested from now on, until it is connected. If one has just failed,
+/// the link is probably still cut, so all peers are tried first.
+async fn connect_relayed(links: &Arc<Links>, link: &Link, failed: Option<String>) -> Streams {
+    let mut requests = link.relay_requests.subscribe();
+    let peers = links.all().into_iter().filter(|_| failed.is_some());
+    let mut relays = Vec::from_iter(peers.filter_map(|peer| peer.direct_address()));
+    relays.sort_by_key(|address| failed.as_ref() == Some(address));
+    loop {
+        for address in relays.drain(..) {
+            let attempt = connect(links, link, Route::Relay(&address));
+            if let Ok(Some(streams)) = timeout(links.connect_timeout * 2, attempt).await {
+                // Direct connections would fail only after a timeout, also those opened meanwhile.
+                *link.lost_at() = Some(Instant::now());
+                links.redial(&link.address.borrow());
+                return streams;
             }
         }
-        drop(link);
-        sleep(wait).await;
-        wait = (wait * 2).min(RETRY_MAX);
+        requests.changed().await.expect("the link has the sender");
+        let relay = *requests.borrow();
+        relays.extend(links.get(relay).and_then(|peer| peer.direct_address()));
+    }
+}
+
+/// Replaces a relayed connection once the peer has accepted [`REPAIR_PROBES`] direct ones in a row.
+async fn connect_repaired(links: &Arc<Links>, link: &Link, address: &str) -> Streams {
+    let mut successes = 0;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let channel =
+            PeerChannel::new(links, link.node, address, links.dialer.dial_dedicated(address));
+        // A request that never ends would keep its connection open.
+        let probe = handshake(links, link, channel, stream::empty().boxed()).await;
+        successes = if probe.is_ok() { successes + 1 } else { 0 };
+        if successes >= REPAIR_PROBES
+            && let Some(streams) = connect(links, link, Route::Direct(address)).await
+        {
+            return streams;
+        }
+    }
+}
+
+/// Detects the failure of a relayed link, whose keepalive pings reach only the relay.
+async fn wait_for_silence(links: &Links, link: &Link) {
+    while link.state().silence < links.connect_timeout * 2 {
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -86,39 +167,56 @@ fn stalled_polls(links: &Links) -> u32 {
     links.append_timeout.div_duration_f64(POLL_INTERVAL).max(3.0) as u32
 }
 
-/// Connects to a peer. Returns the responses of the control and of the data connection.
-async fn connect(
-    links: &Links,
-    link: &Link,
-    address: &str,
-) -> Result<(Streaming<Frames>, Streaming<Frames>, Arc<Outbox>), String> {
+/// Makes one attempt to open both connections to a peer.
+async fn connect(links: &Arc<Links>, link: &Link, route: Route<'_>) -> Option<Streams> {
+    let (Route::Direct(address) | Route::Relay(address)) = route;
+    let is_relayed = matches!(route, Route::Relay(_));
+    let open = |channel, requests| {
+        let mut channel = PeerChannel::new(links, link.node, address, channel);
+        channel.is_relayed = is_relayed;
+        handshake(links, link, channel, requests)
+    };
     let (sender, frames) = mpsc::channel(link.frames_max);
     // The outbox starts after the handshakes, which would distort its first round-trip time.
     let (start, started) = oneshot::channel::<Arc<Outbox>>();
     let entries = stream::once(started).flat_map(stream::iter).flat_map(Outbox::messages);
-    let ((control, hello), (data, _)) = try_join(
-        handshake(links, link, links.dialer.dial(address), outgoing(None, frames).boxed()),
-        handshake(links, link, links.dialer.dial_for_entries(address), entries.boxed()),
-    )
-    .await?;
+    let handshakes = try_join(
+        open(links.dialer.dial(address), outgoing(None, frames).boxed()),
+        open(links.dialer.dial_for_entries(address), entries.boxed()),
+    );
+    let ((control, hello), (data, _)) = match handshakes.await {
+        Ok(opened) => opened,
+        Err(reason) => {
+            tracing::debug!(peer = %link.node, address, is_relayed, %reason, "connect failed");
+            if !is_relayed {
+                // Drop the cached gRPC channel, which would stay connected to the node that just
+                // rejected the handshake.
+                links.redial(address);
+            }
+            return None;
+        }
+    };
     let outbox = Outbox::new(links.own, Arc::clone(&links.load), hello.accepts_fragments);
-    start.send(Arc::clone(&outbox)).map_err(|_| "closed by the peer")?;
+    start.send(Arc::clone(&outbox)).ok()?;
+    link.relay_address.send_replace(is_relayed.then(|| address.to_owned()));
     *link.lock() = Some(Connection {
         control: sender,
         outbox: Arc::clone(&outbox),
         calls: BTreeMap::new(),
         streams: BTreeMap::new(),
+        received_at: Instant::now(),
+        listeners: Vec::new(),
     });
     link.contact().on_connected();
-    tracing::info!(peer = %link.node, address, "peer connection established");
-    Ok((control, data, outbox))
+    tracing::info!(peer = %link.node, address, is_relayed, "peer connection established");
+    Some((control, data, outbox))
 }
 
 /// Opens a stream that sends `requests`. Returns its responses, and the peer's handshake.
 async fn handshake(
     links: &Links,
     link: &Link,
-    channel: Channel,
+    channel: PeerChannel,
     requests: BoxStream<'static, Frames>,
 ) -> Result<(Streaming<Frames>, Hello), String> {
     let sent_at = Instant::now();
@@ -129,6 +227,7 @@ async fn handshake(
         to_node: link.node.0,
         promise_ms: links.promise_ms,
         peer_address: links.own_address.read().expect("nothing panics under this lock").clone(),
+        is_relayed: channel.is_relayed,
         ..Hello::default()
     };
     let mut client = RaftClient::new(channel)
@@ -191,7 +290,7 @@ async fn probe_until(links: &Links, link: &Link, deadline: Instant) {
     sleep_until(deadline).await;
 }
 
-fn clock_request(links: &Links) -> Frame {
+pub(super) fn clock_request(links: &Links) -> Frame {
     let (kind, from) = (FrameKind::Clock as i32, ReplicaId::new(links.own, 0).0);
     Frame { kind, from, ..Frame::default() }
 }

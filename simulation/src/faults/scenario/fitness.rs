@@ -16,7 +16,7 @@ const ISOLATION_BOUND_MS: Ms = 8_000;
 /// The delay of a segment that TCP has to retransmit. turmoil itself never retransmits.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 
-/// Injects the fault, and returns the nodes that must give up their leaderships.
+/// Injects the fault, and returns the nodes that it hits.
 pub(super) fn inject(
     cluster: &mut Cluster,
     scenario: Scenario,
@@ -88,8 +88,10 @@ impl ActiveScenario {
         if changes > changes_max {
             self.misses.push(format!("the leader changed {changes} times"));
         }
+        // Of the two ends of a cut link, the one with the higher id is demoted.
+        let demoted = self.victims.iter().max();
         for shard in [0, SHARD] {
-            if let Some(leader) = cluster.leader(shard).filter(|it| self.victims.contains(it)) {
+            if let Some(leader) = cluster.leader(shard).filter(|it| demoted == Some(it)) {
                 self.misses.push(format!("n{leader} still leads shard {shard}"));
             }
         }

@@ -61,6 +61,10 @@ impl Evidence<'_> {
         nodes * 2 > self.members.len()
     }
 
+    fn minority(&self) -> usize {
+        self.members.len().saturating_sub(1) / 2
+    }
+
     /// Returns for how long a peer has reported that it gets no response from `to`.
     fn reported_silence_ms(&self, from: u32, to: u32) -> Option<u64> {
         let (_, age_ms, report) = self.recent().find(|(node, ..)| *node == from)?;
@@ -88,13 +92,32 @@ impl Evidence<'_> {
 
     /// Returns the nodes to which this node has no working link, although a majority has one.
     pub(super) fn cut_nodes(&self) -> Vec<u32> {
-        let is_cut = |link: &&Link| {
+        let is_cut = |link: &Link| {
             self.outage_ms(link).is_some_and(|outage_ms| {
                 let reaching = self.recent().filter(|it| self.reaches(*it, link.node, outage_ms));
                 self.is_majority(reaching.count() + 1)
             })
         };
-        self.links(self.own).filter(is_cut).map(|link| link.node).collect()
+        // An earlier release, which reports no links, cannot use a relay for its own calls.
+        let is_one_way = |link: &Link| {
+            link.relayed
+                && self.recent().any(|(node, _, it)| node == link.node && it.links.is_empty())
+        };
+        let cut = self.links(self.own).filter(|link| is_cut(link) || is_one_way(link));
+        cut.map(|link| link.node).collect()
+    }
+
+    /// Returns a peer that can relay this node's silent link to `target`.
+    pub(super) fn relay_to(&self, target: u32) -> Option<u32> {
+        let silence_ms = link_to(self.own, target).filter(|link| is_silent(link))?.silence_ms;
+        let is_direct = |link: &Link| !is_silent(link) && !link.relayed;
+        let relays = self.recent().filter(|peer @ (node, _, report)| {
+            link_to(self.own, *node).is_some_and(is_direct)
+                && !report.stopping
+                && self.reaches(*peer, target, silence_ms)
+        });
+        let delay_ms = |node: &u32| link_to(self.own, *node).map(|link| link.delay_ms);
+        relays.map(|(node, ..)| node).min_by_key(delay_ms)
     }
 
     /// Whether a peer has had a good link to `target` since this node's link to it has failed.
@@ -112,6 +135,7 @@ impl Evidence<'_> {
         link.round_trip_ms.is_some()
             && link.silence_ms + age_ms + margin_ms < outage_ms
             && !is_silent(link)
+            && !link.relayed
             // All links of a lossy node fail in turn, which must not demote its peers in turn.
             && !is_slow(delay_ms, usual_ms.unwrap_or(0), SLOW_NETWORK)
             && self.reported_silence_ms(target, node).is_none()
@@ -180,8 +204,25 @@ impl Evidence<'_> {
     pub(super) fn slow_nodes(&self, own: Option<Slowness>) -> Vec<u32> {
         let all = self.recent().map(|(node, _, it)| (node, it.slowness)).chain([(self.node, own)]);
         let slow = BTreeSet::from_iter(all.filter_map(|(node, it)| Some((it?.since_ms, node))));
-        let minority = self.members.len().saturating_sub(1) / 2;
-        slow.into_iter().take(minority).map(|(_, node)| node).collect()
+        slow.into_iter().take(self.minority()).map(|(_, node)| node).collect()
+    }
+
+    /// Returns the nodes that are demoted for relayed links: one end of each, and together with the
+    /// `slow` nodes at most a minority. All nodes choose alike, so the two ends need not agree.
+    pub(super) fn relayed_nodes(&self, slow: &[u32]) -> Vec<u32> {
+        let all = self.recent().map(|(node, _, it)| (node, it)).chain([(self.node, self.own)]);
+        let mut links = BTreeSet::from_iter(all.flat_map(|(node, report)| {
+            let relayed = self.links(report).filter(|link| link.relayed);
+            relayed.map(move |link| [node.min(link.node), node.max(link.node)])
+        }));
+        links.retain(|ends| !ends.iter().any(|end| slow.contains(end)));
+        let worst = || {
+            let count = |node: &u32| links.iter().filter(|ends| ends.contains(node)).count();
+            let worst = *links.iter().flatten().max_by_key(|node| (count(node), **node))?;
+            links.retain(|ends| !ends.contains(&worst));
+            Some(worst)
+        };
+        std::iter::from_fn(worst).take(self.minority() - slow.len()).collect()
     }
 }
 

@@ -27,7 +27,9 @@ pub(super) fn add_problems(
     let (own, problems) = (description.observer, &mut description.problems);
     let mut links = BTreeSet::new();
     for node in reports.keys().copied() {
-        let cut = fitness_of(reports, node).into_iter().flat_map(|it| &it.cut_nodes);
+        let Some(fitness) = fitness_of(reports, node) else { continue };
+        let relayed = fitness.links.iter().filter(|link| link.relayed).map(|link| &link.node);
+        let cut = fitness.cut_nodes.iter().chain(relayed);
         links.extend(cut.map(|other| [node.min(NodeId(*other)), node.max(NodeId(*other))]));
     }
     // The node at the other end is running, so the advice to restart or remove it would be wrong.
@@ -39,7 +41,7 @@ pub(super) fn add_problems(
         let text = format!("the link between {} does not work", format_list("node", &ends));
         let advice = format!(
             "repair the network or the firewall between them, and stop no other node; meanwhile, \
-             nodes that reach both lead their shards ({RUNBOOK})"
+             nodes that reach both relay their traffic, or lead their shards ({RUNBOOK})"
         );
         Problem { nodes: ends.to_vec(), ..problem(ProblemKind::LinkDown, text, advice) }
     }));

@@ -11,6 +11,7 @@ impl Nodes {
             round_trip_ms: Some(1),
             delay_ms: 1,
             closed: false,
+            relayed: false,
         };
         let report = |own| {
             let links = (1..=count).filter(|node| *node != own).map(link).collect();
@@ -76,6 +77,42 @@ fn both_ends_of_a_cut_link_notice_it_even_if_one_direction_works() {
     nodes.cut(1, 2);
     assert_eq!(nodes.cuts(), [vec![2], vec![1], vec![]]);
     assert_eq!(nodes.isolated(), [false; 3]);
+}
+
+#[test]
+fn a_silent_link_is_relayed_by_a_node_with_direct_links_to_both_ends() {
+    let mut nodes = Nodes::new(5);
+    nodes.silence(1, 2, 6_000);
+    assert_eq!([nodes.seen_by(1).relay_to(2), nodes.seen_by(2).relay_to(1)], [Some(3), None]);
+    (nodes.link(1, 3).relayed, nodes.link(4, 2).relayed) = (true, true);
+    assert_eq!(nodes.seen_by(1).relay_to(2), Some(5));
+    nodes.report(5).stopping = true;
+    assert_eq!(nodes.seen_by(1).relay_to(2), None);
+}
+
+#[test]
+fn a_relayed_link_to_an_earlier_release_stays_cut() {
+    let mut nodes = Nodes::new(3);
+    nodes.link(1, 2).relayed = true;
+    assert!(nodes.seen_by(1).cut_nodes().is_empty());
+    *nodes.report(2) = Fitness::default();
+    assert_eq!(nodes.seen_by(1).cut_nodes(), [2]);
+}
+
+#[test]
+fn all_nodes_demote_the_same_ends_of_relayed_links_and_at_most_a_minority() {
+    let demoted = |count, links: &[(u32, u32)], slow: &[u32]| {
+        let mut nodes = Nodes::new(count);
+        links.iter().for_each(|(from, to)| nodes.link(*from, *to).relayed = true);
+        let mut choices = nodes.each(|it| it.relayed_nodes(slow));
+        choices.dedup();
+        choices
+    };
+    assert_eq!(demoted(3, &[(1, 2), (2, 1)], &[]), [[2]]);
+    assert_eq!(demoted(3, &[(1, 2)], &[3]), [[0; 0]]);
+    assert_eq!(demoted(5, &[(1, 2), (3, 1)], &[]), [[1]]);
+    assert_eq!(demoted(5, &[(1, 2), (3, 4)], &[1]), [[4]]);
+    assert_eq!(demoted(5, &[(1, 2), (2, 3), (3, 4), (4, 5), (5, 1)], &[]), [[5, 3]]);
 }
 
 #[test]

@@ -1,0 +1,140 @@
+//! Links between nodes that fail while clients use both ends.
+
+use std::time::Duration;
+
+use kontiki_broker::cluster::ProblemKind;
+use kontiki_client::v1;
+use kontiki_simulation::cluster::{ClientHost, StopMode, host};
+use tokio::time::{Instant, sleep};
+use tonic::Response;
+use v1::log_client::LogClient;
+use v1::queue_client::QueueClient;
+
+use crate::setup::{CATALOG, DATA, Situation, client, direct};
+use crate::write;
+
+const FAULT: usize = 0;
+
+/// Starts a cluster with the default keepalive, in which dead connections linger, and waits until
+/// its links are measured.
+fn start(nodes: u32) -> Situation {
+    let mut it = Situation::start_with(nodes, |params| params.keepalive_ms = (2_000, 3_000));
+    it.wait_ms(5_000);
+    it
+}
+
+fn cut(it: &mut Situation, one: u32, other: u32) {
+    it.cluster.cut(&host(one), &host(other), FAULT);
+    it.cluster.cut(&host(other), &host(one), FAULT);
+}
+
+fn relayed_links(it: &Situation, node: u32) -> usize {
+    let links = it.broker(node).unwrap().raft().link_states();
+    links.iter().filter(|link| link.is_relayed).count()
+}
+
+fn reports_link_down(it: &Situation, node: u32) -> bool {
+    let problems = it.broker(node).unwrap().overview().problems.clone();
+    problems.iter().any(|problem| problem.kind == ProblemKind::LinkDown)
+}
+
+/// Writes through each node, and waits until each has applied all writes.
+fn write_through(it: &mut Situation, nodes: &'static [u32]) {
+    it.run(async move {
+        for node in nodes {
+            let produce = async |channel| LogClient::new(channel).produce(write(0)).await;
+            assert_eq!(direct().call(*node, produce).await.unwrap().results[0].error, None);
+        }
+    });
+    let last = it.leader_status(DATA).unwrap().last;
+    it.until("current replicas", |it| {
+        nodes.iter().all(|node| it.replica(*node, DATA).is_none_or(|it| it.applied() >= last))
+    });
+}
+
+#[test]
+fn only_one_end_of_a_cut_link_gives_up_its_leaderships_and_both_keep_serving() {
+    for (before, after) in [(1, 1), (2, 3)] {
+        let mut it = start(3);
+        it.transfer_leaderships(before);
+        cut(&mut it, 1, 2);
+        it.wait_ms(15_000);
+        assert_eq!([CATALOG, DATA].map(|shard| it.cluster.leader(shard.0)), [Some(after); 2]);
+        write_through(&mut it, &[1, 2, 3]);
+        assert!((1..=3).all(|node| reports_link_down(&it, node)));
+
+        it.cluster.heal_links(FAULT);
+        // No write fails while node 2 returns to the direct link.
+        it.run(async {
+            let (direct, end) = (direct(), Instant::now() + Duration::from_secs(15));
+            while Instant::now() < end {
+                let produce = async |channel| LogClient::new(channel).produce(write(0)).await;
+                assert_eq!(direct.call(2, produce).await.unwrap().results[0].error, None);
+            }
+        });
+        assert_eq!([1, 2].map(|node| relayed_links(&it, node)), [0, 0]);
+        it.until("the end of the warning", |it| (1..=3).all(|node| !reports_link_down(it, node)));
+        write_through(&mut it, &[1, 2, 3]);
+    }
+}
+
+#[test]
+fn another_node_relays_a_cut_link_when_the_relay_fails() {
+    let mut it = start(5);
+    it.move_shard(CATALOG, &[1, 2, 3, 4, 5]);
+    it.move_shard(DATA, &[1, 2, 3, 4, 5]);
+    cut(&mut it, 1, 2);
+    // Any of the three other nodes can be the relay, so stop each in turn.
+    for relay in 3..=5 {
+        it.wait_ms(8_000);
+        it.cluster.stop(relay, StopMode::Killed);
+        it.wait_ms(1_000);
+        assert_eq!([1, 2].map(|node| relayed_links(&it, node)), [1, 1]);
+        write_through(&mut it, &[1, 2]);
+        it.cluster.start(relay);
+    }
+}
+
+#[test]
+fn a_long_poll_on_a_node_that_was_just_cut_off_uses_up_no_attempt() {
+    send_after_cutting_off_a_long_poll(&[1, 3], 5);
+}
+
+#[test]
+fn a_long_poll_that_was_abandoned_for_a_relay_uses_up_no_attempt() {
+    send_after_cutting_off_a_long_poll(&[1], 7_000);
+}
+
+/// Cuts the links of a polling node 2, and expects that a message sent later reaches a consumer.
+fn send_after_cutting_off_a_long_poll(peers: &[u32], delay_ms: u64) {
+    let request = || v1::ReceiveRequest {
+        queue: "jobs".to_owned(),
+        wait_ms: 20_000,
+        lease_ms: 60_000,
+        ..Default::default()
+    };
+    let receive = move |node| async move {
+        // The timeout of `call` is shorter than the poll.
+        let channel = direct().call(node, async |it| Ok(Response::new(it))).await.unwrap();
+        QueueClient::new(channel).receive(request()).await.map(Response::into_inner)
+    };
+    let mut it = start(3);
+    it.run(async move {
+        let settings = [("attempts_max".to_owned(), "1".to_owned())].into();
+        let create =
+            v1::CreateQueueRequest { queue: request().queue, settings, ..Default::default() };
+        client().admin().create_queue(create).await.unwrap();
+    });
+    it.cluster.add_client(ClientHost::Readers, async move {
+        assert!(!receive(2).await.is_ok_and(|it| !it.messages.is_empty()));
+    });
+    it.wait_ms(500);
+    peers.iter().for_each(|peer| cut(&mut it, 2, *peer));
+    it.run(async move {
+        sleep(Duration::from_millis(delay_ms)).await;
+        let messages = vec![v1::OutgoingMessage { body: "job".into(), ..Default::default() }];
+        let send = v1::SendRequest { queue: request().queue, messages, ..Default::default() };
+        client().admin().send(send).await.unwrap();
+        assert_eq!(receive(1).await.unwrap().messages.len(), 1);
+    });
+}
