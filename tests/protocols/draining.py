@@ -4,6 +4,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -21,6 +22,8 @@ import kontiki
 FOR_APPLICATIONS = ("kafka", "amqp", "sqs", "kurrentdb", "registry")
 CONNECTION_FORCED = 320
 TIMEOUT_S = 90
+# Longer than a commit, within which a poll's own request counts as a response of its node.
+SILENCE_S = 0.5
 CRASHING_MEMBER = """
 import os, sys, confluent_kafka
 member = confluent_kafka.ShareConsumer({"bootstrap.servers": sys.argv[1], "group.id": "crashing"})
@@ -111,6 +114,7 @@ def a_silent_node_uses_up_no_attempts() -> None:
         wait_until(lambda: other.describe_queue("polled").consumers, "the long poll")
         cluster.pause(3)
         try:
+            time.sleep(SILENCE_S)
             other.send("polled", b"job")
             await_jobs("held", b"got", b"canceled")
             await_jobs("polled", b"job")

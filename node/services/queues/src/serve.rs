@@ -42,8 +42,8 @@ const PEEKED_OFFSETS_MAX: u64 = 20_000;
 const PEEKED_BATCHES: usize = 256;
 /// The pause before a polling consumer is attached again.
 const REATTACH_BACKOFF: Duration = Duration::from_millis(10);
-/// A long poll that has waited for longer gets messages only if its node still responds.
-const POLL_RECENT: Duration = Duration::from_millis(20);
+/// The time that the node of a long poll has to respond, however short the leases are.
+const POLL_CHECK_MIN: Duration = Duration::from_millis(200);
 /// The silence after which that response is no longer awaited. A working link is polled every
 /// second.
 const POLL_SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -188,22 +188,29 @@ async fn receive(
 
 /// Whether the response to a long poll would probably be lost, which would cost its messages an
 /// attempt. The connection's keepalive ends such a poll much later.
-async fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive) -> bool {
+async fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive, until_ms: i64) -> bool {
     let remote = receive.polling_node.map(NodeId).filter(|node| *node != reading.node.id);
     let Some(node) = remote else { return false };
-    // The request itself shows that its node was connected.
-    let commit_time = reading.replica.commit_time().duration;
-    let Some(waited) = reading.started.elapsed().checked_sub(commit_time + POLL_RECENT) else {
+    // A request that has not waited shows by itself that its node is connected.
+    let (waited, commit_time) = (reading.started.elapsed(), reading.replica.commit_time().duration);
+    if waited <= commit_time * 2 {
         return false;
-    };
+    }
     if reading.node.raft.has_reconnected(node, reading.started) {
         return true;
     }
     // Usually that node has just responded to the lease's entry, so this needs no round trip.
-    let since = reading.started + POLL_RECENT + waited;
-    let responds = reading.node.raft.responds_since(node, since, POLL_SILENCE_MAX).await;
-    // The link from this node may still be opening.
-    !responds.unwrap_or(waited < POLL_SILENCE_MAX)
+    let since = reading.started + (waited - commit_time);
+    let responds = reading.node.raft.responds_since(node, since, POLL_SILENCE_MAX);
+    // The leases must be returned before they expire.
+    let left_ms = u64::try_from(until_ms.saturating_sub(reading.node.raft.time_ms())).unwrap_or(0);
+    let limit = Duration::from_millis(left_ms / 2).max(POLL_CHECK_MIN);
+    match tokio::time::timeout(limit, responds).await {
+        Ok(Some(responds)) => !responds,
+        // The link from this node may still be opening.
+        Ok(None) => waited >= POLL_SILENCE_MAX,
+        Err(_) => true,
+    }
 }
 
 /// Like [`lease`], but attaches a polling consumer again if it has just timed out, and leases
@@ -224,7 +231,7 @@ async fn lease_attached(
                 tokio::time::sleep(REATTACH_BACKOFF).await
             }
             Ok(leased) if !leased.grants().is_empty() => {
-                if !is_cut_off(reading, receive).await {
+                if !is_cut_off(reading, receive, leased.grants()[0].until_ms).await {
                     return Ok(leased);
                 }
                 // Dropping the leases returns their messages.
