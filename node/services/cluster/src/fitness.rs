@@ -201,9 +201,10 @@ impl Cluster {
         let cut = cut.filter(|_| !mutant::is(Mutant::LeadWhilePartlyCut));
         let age = |node| history.cuts.get(&node).map_or(Duration::ZERO, |age| *age + elapsed);
         history.cuts = cut.map(|node| (node, age(node))).collect();
-        for node in history.cuts.keys().copied() {
-            if let Some(relay) = evidence.relay_to(node) {
-                self.0.raft.request_relay(NodeId(node), NodeId(relay));
+        // One observation may stem from a link that is being reopened, or from a pause.
+        for (node, _) in history.cuts.iter().filter(|(_, age)| !age.is_zero()) {
+            if let Some(relay) = evidence.relay_to(*node) {
+                self.0.raft.request_relay(NodeId(*node), NodeId(relay));
             }
         }
         let timeout = RELAY_TIMEOUT + self.0.raft.round_trips(6);

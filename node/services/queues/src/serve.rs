@@ -42,7 +42,7 @@ const PEEKED_OFFSETS_MAX: u64 = 20_000;
 const PEEKED_BATCHES: usize = 256;
 /// The pause before a polling consumer is attached again.
 const REATTACH_BACKOFF: Duration = Duration::from_millis(10);
-/// The time that the node of a long poll has to respond, however short the leases are.
+/// The time beyond a round trip that a long poll's node has to respond, however short the leases.
 const POLL_CHECK_MIN: Duration = Duration::from_millis(200);
 /// The silence after which that response is no longer awaited. A working link is polled every
 /// second.
@@ -204,7 +204,8 @@ async fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive, until_ms: i64)
     let responds = reading.node.raft.responds_since(node, since, POLL_SILENCE_MAX);
     // The leases must be returned before they expire.
     let left_ms = u64::try_from(until_ms.saturating_sub(reading.node.raft.time_ms())).unwrap_or(0);
-    let limit = Duration::from_millis(left_ms / 2).max(POLL_CHECK_MIN);
+    let least = POLL_CHECK_MIN + reading.node.raft.round_trips(1);
+    let limit = Duration::from_millis(left_ms / 2).max(least);
     match tokio::time::timeout(limit, responds).await {
         Ok(Some(responds)) => !responds,
         // The link from this node may still be opening.
