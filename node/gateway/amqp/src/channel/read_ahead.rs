@@ -38,7 +38,7 @@ pub(super) struct ReadAhead {
     busy_since: Option<Instant>,
     /// The consumer's time per message in the last window.
     interval: Duration,
-    /// The shard's commit time at the end of that window, with the round trip to its leader.
+    /// The shard's commit time, with the round trip to its leader. It falls gradually.
     commit_time: Duration,
     delivered_at: Instant,
 }
@@ -83,7 +83,9 @@ impl ReadAhead {
         if now < self.since {
             (self.settled, self.busy) = (0, Duration::ZERO);
         } else if has_sample && now >= self.since + WINDOW {
-            (self.interval, self.commit_time) = (self.busy / self.settled.max(1), commit_time());
+            self.interval = self.busy / self.settled.max(1);
+            // Messages that were read ahead for a slow commit need its longer hold too.
+            self.commit_time = commit_time().max(self.commit_time * 7 / 8);
             (self.since, self.settled, self.busy) = (now, 0, Duration::ZERO);
         }
         let horizon = (self.lead + self.commit_time * 2).min(HORIZON_MAX);
@@ -140,5 +142,20 @@ mod tests {
         advance(BACKOFF).await;
         assert_eq!(run(&mut ahead, 100, 0).await, 100);
         assert_eq!(run(&mut ReadAhead::new(Duration::ZERO, Instant::now()), 0, 20).await, 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn messages_that_were_read_ahead_after_one_slow_commit_may_stay_until_they_are_taken() {
+        let (mut ahead, work) = (ReadAhead::new(LEAD, Instant::now()), Duration::from_millis(1));
+        let count = run(&mut ahead, 1_000, 70).await;
+        let arrived_at = Instant::now();
+        for _ in 0..count {
+            ahead.record_delivered(Instant::now());
+            advance(work).await;
+            ahead.record_settled(0);
+            ahead.count(Instant::now(), || work);
+            assert!(Instant::now() < ahead.deadline(arrived_at));
+        }
+        assert_eq!(run(&mut ahead, 1_000, 1).await, 12);
     }
 }

@@ -74,8 +74,8 @@ impl Queues {
     /// Returns how long it takes to lease messages for a consumer of this node.
     #[must_use]
     pub fn lease_time(&self, consumer: &Attachment) -> Duration {
-        let location = consumer.state().location;
-        location.map_or(Duration::ZERO, |it| self.node.router.command_time(it.shard))
+        let Some(location) = consumer.state().location else { return Duration::ZERO };
+        self.node.router.command_time(self.node.shard_of(location.partition, location.shard))
     }
 
     /// Like [`attach`](Self::attach), but does nothing if the leader would only count the consumer
