@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kontiki_broker::cluster::ProblemKind;
 use kontiki_client::v1;
 use kontiki_simulation::cluster::{ClientHost, StopMode, host};
@@ -97,16 +98,22 @@ fn another_node_relays_a_cut_link_when_the_relay_fails() {
 
 #[test]
 fn a_long_poll_on_a_node_that_was_just_cut_off_uses_up_no_attempt() {
-    send_after_cutting_off_a_long_poll(&[1, 3], 5);
+    send_after_cutting_off_long_polls(1, &[1, 3], 5);
 }
 
 #[test]
 fn a_long_poll_that_was_abandoned_for_a_relay_uses_up_no_attempt() {
-    send_after_cutting_off_a_long_poll(&[1], 7_000);
+    send_after_cutting_off_long_polls(1, &[1], 7_000);
 }
 
-/// Cuts the links of a polling node 2, and expects that a message sent later reaches a consumer.
-fn send_after_cutting_off_a_long_poll(peers: &[u32], delay_ms: u64) {
+#[test]
+fn many_long_polls_on_a_node_that_was_cut_off_delay_a_message_no_longer_than_one() {
+    let [one, many] = [1, 300].map(|polls| send_after_cutting_off_long_polls(polls, &[1, 3], 5));
+    assert!(many < one + Duration::from_millis(500), "{many:?} instead of {one:?}");
+}
+
+/// Cuts the links of a polling node 2, and returns how long a later message takes to a consumer.
+fn send_after_cutting_off_long_polls(polls: usize, peers: &[u32], delay_ms: u64) -> Duration {
     let request = || v1::ReceiveRequest {
         queue: "jobs".to_owned(),
         wait_ms: 20_000,
@@ -126,15 +133,21 @@ fn send_after_cutting_off_a_long_poll(peers: &[u32], delay_ms: u64) {
         client().admin().create_queue(create).await.unwrap();
     });
     it.cluster.add_client(ClientHost::Readers, async move {
-        assert!(!receive(2).await.is_ok_and(|it| !it.messages.is_empty()));
+        for result in join_all((0..polls).map(|_| receive(2))).await {
+            assert!(!result.is_ok_and(|it| !it.messages.is_empty()));
+        }
     });
     it.wait_ms(500);
     peers.iter().for_each(|peer| cut(&mut it, 2, *peer));
+    let (sender, elapsed) = std::sync::mpsc::channel();
     it.run(async move {
         sleep(Duration::from_millis(delay_ms)).await;
+        let started = Instant::now();
         let messages = vec![v1::OutgoingMessage { body: "job".into(), ..Default::default() }];
         let send = v1::SendRequest { queue: request().queue, messages, ..Default::default() };
         client().admin().send(send).await.unwrap();
         assert_eq!(receive(1).await.unwrap().messages.len(), 1);
+        sender.send(started.elapsed()).unwrap();
     });
+    elapsed.try_recv().unwrap()
 }

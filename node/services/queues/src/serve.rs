@@ -188,9 +188,7 @@ async fn receive(
 
 /// Whether the response to a long poll would probably be lost, which would cost its messages an
 /// attempt. The connection's keepalive ends such a poll much later.
-async fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive, until_ms: i64) -> bool {
-    let remote = receive.polling_node.map(NodeId).filter(|node| *node != reading.node.id);
-    let Some(node) = remote else { return false };
+async fn is_cut_off(reading: &ReadContext<'_>, node: NodeId, until_ms: i64) -> bool {
     // A request that has not waited shows by itself that its node is connected.
     let (waited, commit_time) = (reading.started.elapsed(), reading.replica.commit_time().duration);
     if waited <= commit_time * 2 {
@@ -204,7 +202,7 @@ async fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive, until_ms: i64)
     let responds = reading.node.raft.responds_since(node, since, POLL_SILENCE_MAX);
     // The leases must be returned before they expire.
     let left_ms = u64::try_from(until_ms.saturating_sub(reading.node.raft.time_ms())).unwrap_or(0);
-    let least = POLL_CHECK_MIN + reading.node.raft.round_trips(1);
+    let least = POLL_CHECK_MIN + reading.node.raft.round_trip(node).unwrap_or_default();
     let limit = Duration::from_millis(left_ms / 2).max(least);
     match tokio::time::timeout(limit, responds).await {
         Ok(Some(responds)) => !responds,
@@ -212,6 +210,19 @@ async fn is_cut_off(reading: &ReadContext<'_>, receive: &Receive, until_ms: i64)
         Ok(None) => waited >= POLL_SILENCE_MAX,
         Err(_) => true,
     }
+}
+
+fn remote_poller(reading: &ReadContext<'_>, receive: &Receive) -> Option<NodeId> {
+    receive.polling_node.map(NodeId).filter(|node| *node != reading.node.id)
+}
+
+/// Completes once another long poll from the same node is found to be cut off. Each of them would
+/// otherwise hold the next message for two commits.
+async fn sibling_is_cut_off(queues: &Queues, reading: &ReadContext<'_>, receive: &Receive) {
+    let node = remote_poller(reading, receive).filter(|_| receive.wait_ms > 0);
+    let Some(node) = node else { return std::future::pending().await };
+    let mut cut_off_at = queues.cut_off_at.subscribe();
+    _ = cut_off_at.wait_for(|all| all.get(&node).is_some_and(|at| *at > reading.started)).await;
 }
 
 /// Like [`lease`], but attaches a polling consumer again if it has just timed out, and leases
@@ -232,9 +243,11 @@ async fn lease_attached(
                 tokio::time::sleep(REATTACH_BACKOFF).await
             }
             Ok(leased) if !leased.grants().is_empty() => {
-                if !is_cut_off(reading, receive, leased.grants()[0].until_ms).await {
+                let Some(node) = remote_poller(reading, receive) else { return Ok(leased) };
+                if !is_cut_off(reading, node, leased.grants()[0].until_ms).await {
                     return Ok(leased);
                 }
+                queues.cut_off_at.send_modify(|all| _ = all.insert(node, Instant::now()));
                 // Dropping the leases returns their messages.
                 let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
                 return Ok(LeaseGuard::new(reading.node, shard, queue, Vec::new()));
@@ -262,7 +275,11 @@ async fn lease(
         }
     }
     let mut pending = admit(queues, reading, receive, until).await?;
-    let leased = tokio::time::timeout_at(reading.deadline, pending.next()).await;
+    let leased = tokio::select! {
+        biased;
+        leased = tokio::time::timeout_at(reading.deadline, pending.next()) => leased,
+        () = sibling_is_cut_off(queues, reading, receive) => Ok(Ok(None)),
+    };
     let late = |_| Error::outcome_unknown(&format!("the leader of shard {shard}"));
     Ok(leased.map_err(late)??.unwrap_or_else(|| pending.guard(Vec::new())))
 }

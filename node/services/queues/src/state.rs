@@ -1,6 +1,6 @@
 //! A node's in-memory, unreplicated state for queues and exchanges.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kontiki_proto::node::PassReplyRequest;
@@ -9,8 +9,9 @@ use kontiki_shards::{Error, NameFilter, Node, PartitionLocation, QueueEvents};
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Routes, RoutingChange};
 use kontiki_state::queue::{self, ConsumerWakeup, QueueSettings};
-use kontiki_storage::id::{PartitionId, ShardId, TopicId};
+use kontiki_storage::id::{NodeId, PartitionId, ShardId, TopicId};
 use kontiki_topics::Topics;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::consumers::attachment::Attachments;
@@ -49,6 +50,8 @@ pub struct Queues {
     pub(crate) consumers: Arc<Consumers>,
     pub(crate) index: Arc<ConsumerIndex>,
     pub(crate) attachments: Attachments,
+    /// When a long poll from each of these nodes was last found to be cut off.
+    pub(crate) cut_off_at: watch::Sender<BTreeMap<NodeId, Instant>>,
     pub(crate) metrics: Metrics,
     pub(crate) rates: SendRates,
     pub(crate) traffic: Traffic,
@@ -155,6 +158,7 @@ impl Queues {
             consumers: Arc::clone(&events.consumers),
             index: Arc::clone(&events.index),
             attachments: Attachments::new(node.random()),
+            cut_off_at: watch::Sender::default(),
             metrics: Metrics::default(),
             rates: SendRates::default(),
             traffic: Traffic::default(),
