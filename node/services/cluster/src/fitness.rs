@@ -32,8 +32,7 @@ const FULL_LINK_TTL: Duration = Duration::from_secs(25);
 /// The time for which it must carry that rate, so that one large entry does not count.
 const FULL_LINK_MIN: Duration = Duration::from_secs(1);
 /// Both ends of a cut link are demoted if it has no relay after this time and a few round trips.
-/// It includes the delay of the other end's report.
-const RELAY_TIMEOUT: Duration = Duration::from_secs(2);
+const RELAY_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The interval at which an idle node with a slow disk tests whether the disk has recovered.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -208,7 +207,12 @@ impl Cluster {
             }
         }
         let timeout = RELAY_TIMEOUT + self.0.raft.round_trips(6);
-        history.cuts.iter().filter(|(_, age)| **age >= timeout).map(|(node, _)| *node).collect()
+        // A cut that only the other end sees also ends here only with its next report.
+        let report_interval = self.0.options.check_interval() * 2;
+        let delay =
+            |node| if evidence.is_direct_to(node) { report_interval } else { Duration::ZERO };
+        let overdue = history.cuts.iter().filter(|(node, age)| **age >= timeout + delay(**node));
+        overdue.map(|(node, _)| *node).collect()
     }
 
     fn judge_speed(&self, history: &mut History, evidence: &Evidence<'_>, elapsed: Duration) {

@@ -107,14 +107,16 @@ impl Evidence<'_> {
         cut.map(|link| link.node).collect()
     }
 
+    /// Whether `node` responds to this node without a relay.
+    pub(super) fn is_direct_to(&self, node: u32) -> bool {
+        link_to(self.own, node).is_some_and(|link| !is_silent(link) && !link.relayed)
+    }
+
     /// Returns a peer that can relay this node's silent link to `target`.
     pub(super) fn relay_to(&self, target: u32) -> Option<u32> {
         let silence_ms = link_to(self.own, target).filter(|link| is_silent(link))?.silence_ms;
-        let is_direct = |link: &Link| !is_silent(link) && !link.relayed;
         let relays = self.recent().filter(|peer @ (node, _, report)| {
-            link_to(self.own, *node).is_some_and(is_direct)
-                && !report.stopping
-                && self.reaches(*peer, target, silence_ms)
+            self.is_direct_to(*node) && !report.stopping && self.reaches(*peer, target, silence_ms)
         });
         let delay_ms = |node: &u32| link_to(self.own, *node).map(|link| link.delay_ms);
         relays.map(|(node, ..)| node).min_by_key(delay_ms)
