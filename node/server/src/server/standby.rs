@@ -138,6 +138,11 @@ impl LoadMonitor {
             if now.ends_standby(last, window) {
                 return Some(());
             }
+            // The running worker may have parked while a paused one still held the I/O driver. It
+            // then polls no sockets and timers until it parks again.
+            if now.parks == last.parks {
+                self.runtime.spawn(async {});
+            }
             (last, window) = (now, if now.at - window.at >= WINDOW { now } else { window });
         }
     }
