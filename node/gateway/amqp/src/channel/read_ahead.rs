@@ -85,7 +85,7 @@ impl ReadAhead {
         } else if has_sample && now >= self.since + WINDOW {
             self.interval = self.busy / self.settled.max(1);
             // Messages that were read ahead for a slow commit need its longer hold too.
-            self.commit_time = commit_time().max(self.commit_time * 7 / 8);
+            self.commit_time = commit_time().max(self.commit_time.min(HORIZON_MAX / 2) * 7 / 8);
             (self.since, self.settled, self.busy) = (now, 0, Duration::ZERO);
         }
         let horizon = (self.lead + self.commit_time * 2).min(HORIZON_MAX);
@@ -105,6 +105,7 @@ impl ReadAhead {
     /// Records that buffered messages were returned to their queue.
     pub(super) fn back_off(&mut self, now: Instant) {
         (self.since, self.interval) = (now + BACKOFF, Duration::MAX);
+        self.commit_time = Duration::ZERO;
     }
 }
 
