@@ -162,7 +162,7 @@ impl Node {
             let rpc = tokio::select! {
                 biased;
                 rpc = tokio::time::timeout_at(limit, client.barrier(request)) => rpc,
-                // Stop waiting for the old leader as soon as a new one is elected, or it is relayed.
+                // Stop waiting once a new leader is elected, or the link to this one is relayed.
                 _ = self.router.redirection(shard, leader) => return None,
             };
             rpc.ok()?.ok()?.into_inner()

@@ -56,8 +56,8 @@ impl RaftNode {
         }
     }
 
-    /// Whether a link to or from `node` has been replaced since `since`. That node has then probably
-    /// abandoned its earlier calls, and could not cancel them.
+    /// Whether a link to or from `node` has been replaced since `since`. That node has then
+    /// probably abandoned its earlier calls, and could not cancel them.
     #[must_use]
     pub fn has_reconnected(&self, node: NodeId, since: Instant) -> bool {
         let Some(link) = self.0.links.get(node) else { return false };

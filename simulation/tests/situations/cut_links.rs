@@ -139,7 +139,7 @@ fn send_after_cutting_off_long_polls(polls: usize, peers: &[u32], delay_ms: u64)
     });
     it.wait_ms(500);
     peers.iter().for_each(|peer| cut(&mut it, 2, *peer));
-    let (sender, elapsed) = std::sync::mpsc::channel();
+    let (sender, elapsed) = std::sync::mpsc::sync_channel(1);
     it.run(async move {
         sleep(Duration::from_millis(delay_ms)).await;
         let started = Instant::now();
