@@ -11,6 +11,8 @@ use kontiki_storage::id::ProducerId;
 use crate::error::{Code, Error};
 use crate::options::ProduceOptions;
 
+/// Upper bound on the size of a batch without its records.
+pub const BATCH_BYTES: usize = 128;
 /// The limit on a batch's decompressed size is never lower than this, even for a topic with a small
 /// `message_bytes_max`.
 const DECOMPRESSED_LIMIT_MIN: u32 = 10 << 20;

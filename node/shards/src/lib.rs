@@ -7,7 +7,7 @@
 //! [`ReadHandler`].
 //!
 //! * `node`: startup and shutdown; `serving`: sending clients elsewhere
-//! * `commands`: proposing commands
+//! * `commands`: proposing commands; [`batcher`]: merging calls to a partition into one command
 //! * [`wire`]: read requests between nodes; `read`: sending them; [`leader_read`]: serving them
 //! * [`standing`]: receives that keep their credit, and have many responses
 //! * `route`: ordered delivery to a shard's leader, across leader changes
@@ -33,6 +33,7 @@
 mod backoff;
 pub mod batch;
 mod batch_cache;
+pub mod batcher;
 mod budget;
 mod catalog;
 mod catalog_lease;

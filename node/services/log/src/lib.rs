@@ -32,10 +32,11 @@ pub mod subscriptions;
 mod traffic;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kontiki_proto::node::subscriptions_response;
+use kontiki_shards::batcher::Batcher;
 use kontiki_shards::{Node, Tasks};
 use kontiki_storage::id::SubscriptionId;
 use kontiki_topics::Topics;
@@ -45,7 +46,7 @@ use tokio::sync::Semaphore;
 
 use self::backlog::PageCache;
 use self::metrics::Metrics;
-use self::produce::Batcher;
+use self::produce::SmallWrite;
 pub use self::producer_state::ProducerInfo;
 use self::producers::ProducerIds;
 use self::subscriptions::lags::{self, LagCache, LagCollector};
@@ -58,7 +59,9 @@ use self::traffic::{Traffic, TrafficCollector};
 pub struct Log {
     node: Arc<Node>,
     topics: Arc<Topics>,
-    batcher: Batcher,
+    batcher: Batcher<SmallWrite>,
+    /// Held from taking small writes until they are proposed, so that no other write overtakes them.
+    batch_order: Mutex<()>,
     producer_ids: ProducerIds,
     filters: FilterCache,
     attachments: Attachments,
@@ -79,7 +82,8 @@ impl Log {
     pub fn new(node: &Arc<Node>, topics: &Arc<Topics>) -> Arc<Self> {
         let (metrics, options) = (Metrics::default(), &node.options.subscribe);
         Arc::new(Self {
-            batcher: Batcher::default(),
+            batcher: Batcher::new(node, usize::MAX),
+            batch_order: Mutex::default(),
             producer_ids: ProducerIds::default(),
             filters: FilterCache::new(options.filters_cached_max),
             attachments: Attachments::new(Duration::from_millis(options.attach_ms)),

@@ -24,13 +24,13 @@ use kontiki_shards::{
 };
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{self, Append, BatchAppendReply, BatchHeader};
-use kontiki_state::settings::{Settings, TimestampType};
+use kontiki_state::settings::TimestampType;
 use kontiki_state::shard::{self};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) use self::batcher::Batcher;
-use self::batcher::{CoalescedWrite, InFlightGuard, SmallWrite};
+use self::batcher::CoalescedWrite;
+pub(crate) use self::batcher::SmallWrite;
 pub use self::in_sync::LaggingReplicas;
 use self::in_sync::Requirement;
 pub use self::invalid::RecordFault;
@@ -272,11 +272,10 @@ impl Log {
             && let Data::Records(set) = data
         {
             self.check_values(&set, validated).map_err(with_partition)?;
-            let name = name.clone();
-            let small = SmallWrite { location, name, settings, set, deadline };
-            return self.write_small(small).map_err(with_partition);
+            let write = self.write_small(name.topic.clone(), location, &settings, set, deadline);
+            return Ok(PartitionWrite::Coalesced(write.map_err(with_partition)?, name.clone()));
         }
-        self.flush(location.partition);
+        self.flush(location);
         let requires_keys = settings.cleanup_policy.compacts();
         let kafka = match semantics {
             Semantics::Native => KafkaLimits::default(),
@@ -293,39 +292,7 @@ impl Log {
         let options = ProposeOptions { routing, admission, ..ProposeOptions::applied_by(deadline) };
         let proposed = self.propose_batch(location, &name.topic, batch, options, semantics);
         let name = name.clone();
-        Ok(PartitionWrite::InFlight { proposed, acks, semantics, name, required, _guard: None })
-    }
-
-    fn propose_set(
-        &self,
-        location: PartitionLocation,
-        name: PartitionName,
-        settings: &Settings,
-        set: RecordSet,
-        deadline: Instant,
-        guard: Option<InFlightGuard>,
-    ) -> Result<PartitionWrite, Error> {
-        // Each write's keys and values were checked before it was buffered. A second check could
-        // fail all the coalesced writes if the settings have changed since.
-        let semantics = Semantics::Native;
-        let batch = self.checked_batch(
-            KafkaLimits::default(),
-            Data::Records(set),
-            settings,
-            false,
-            None,
-            semantics,
-        )?;
-        let options = ProposeOptions::applied_by(deadline).with_admission(Admission::Expiring);
-        let proposed = self.propose_batch(location, &name.topic, batch, options, semantics);
-        Ok(PartitionWrite::InFlight {
-            proposed,
-            acks: Acks::Quorum,
-            semantics,
-            name,
-            required: None,
-            _guard: guard,
-        })
+        Ok(PartitionWrite::InFlight { proposed, acks, semantics, name, required })
     }
 
     fn propose_batch(
@@ -401,9 +368,8 @@ enum PartitionWrite {
         semantics: Semantics,
         name: PartitionName,
         required: Option<Requirement>,
-        _guard: Option<InFlightGuard>,
     },
-    Coalesced(CoalescedWrite),
+    Coalesced(CoalescedWrite, PartitionName),
 }
 
 impl PartitionWrite {
@@ -412,32 +378,27 @@ impl PartitionWrite {
     }
 
     async fn outcome(self, deadline: Instant) -> Result<ProduceAck, Error> {
-        match self {
-            Self::Rejected(error) => Err(error),
-            Self::InFlight { proposed, acks, semantics, name, _guard, .. } => {
-                let outcome = proposed.outcome().await.map_err(|error| error.about(&name))?;
-                match outcome.map_err(|rejection| semantics.error(rejection).about(&name))? {
-                    shard::Reply::Partition(partition::Reply::Appended(_))
-                        if acks == Acks::Leader =>
-                    {
-                        Ok(ProduceAck::unknown(Durability::Leader))
-                    }
-                    shard::Reply::Partition(partition::Reply::Appended(appended)) => {
-                        Ok(appended.into())
-                    }
-                    other @ (shard::Reply::Partition(_)
-                    | shard::Reply::Catalog(_)
-                    | shard::Reply::Queue(_)
-                    | shard::Reply::Group(_)
-                    | shard::Reply::Transaction(_)
-                    | shard::Reply::Restored(_)) => {
-                        Err(Error::internal(format!("unexpected reply to an append: {other:?}")))
-                    }
-                }
+        let (result, name) = match self {
+            Self::Rejected(error) => return Err(error),
+            Self::InFlight { proposed, acks, semantics, name, .. } => {
+                (acknowledgement(proposed, acks, semantics).await, name)
             }
-            Self::Coalesced(gathered) => gathered.outcome(deadline).await,
-        }
+            Self::Coalesced(write, name) => (write.outcome(deadline).await, name),
+        };
+        result.map_err(|error| error.about(&name))
     }
+}
+
+async fn acknowledgement(
+    append: PendingAppend,
+    acks: Acks,
+    semantics: Semantics,
+) -> Result<ProduceAck, Error> {
+    let reply = append.outcome().await?.map_err(|rejection| semantics.error(rejection))?;
+    let shard::Reply::Partition(partition::Reply::Appended(appended)) = reply else {
+        return Err(Error::internal(format!("unexpected reply to an append: {reply:?}")));
+    };
+    Ok(if acks == Acks::Leader { ProduceAck::unknown(Durability::Leader) } else { appended.into() })
 }
 
 /// Lets writes continue in a task, where they count against the write budget and delay a shutdown
@@ -449,7 +410,7 @@ fn detach(
 ) -> (Vec<Result<ProduceAck, Error>>, JoinHandle<()>) {
     let result = |write: &PartitionWrite| match write {
         PartitionWrite::Rejected(error) => Err(error.clone()),
-        PartitionWrite::InFlight { .. } | PartitionWrite::Coalesced(_) => {
+        PartitionWrite::InFlight { .. } | PartitionWrite::Coalesced(..) => {
             Ok(ProduceAck::unknown(Durability::None))
         }
     };

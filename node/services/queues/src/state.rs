@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_raft::Shard;
+use kontiki_shards::batcher::Batcher;
 use kontiki_shards::{Error, NameFilter, Node, PartitionLocation, QueueEvents};
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Routes, RoutingChange};
@@ -27,7 +28,6 @@ use crate::statistics::traffic::Traffic;
 use crate::statistics::trend::Trends;
 use crate::transfer::outbox::ParkedAccess;
 use crate::writing::calls::{SendCall, SettleCall};
-use crate::writing::pending_calls::PendingCalls;
 use crate::writing::rates::SendRates;
 use crate::writing::writer::Writer;
 
@@ -42,15 +42,15 @@ pub struct Queues {
     pub(crate) exchanges: Arc<CompiledRoutes>,
     pub(crate) timers: Arc<QueueTimers>,
     pub(crate) dispatchers: Arc<Dispatchers>,
-    pub(crate) sends: PendingCalls<SendCall>,
+    pub(crate) sends: Batcher<SendCall>,
     pub(crate) writer: Writer,
     pub(crate) parked: Arc<ParkedAccess>,
-    pub(crate) settlements: PendingCalls<SettleCall>,
+    pub(crate) settlements: Batcher<SettleCall>,
     pub(crate) callers: Callers,
     pub(crate) consumers: Arc<Consumers>,
     pub(crate) index: Arc<ConsumerIndex>,
     pub(crate) attachments: Attachments,
-    /// When a long poll from each of these nodes was last found to be cut off.
+    /// The long polls that each of these nodes started before this time are cut off.
     pub(crate) cut_off_at: watch::Sender<BTreeMap<NodeId, Instant>>,
     pub(crate) metrics: Metrics,
     pub(crate) rates: SendRates,
@@ -150,10 +150,10 @@ impl Queues {
             exchanges: Arc::clone(&events.exchanges),
             timers: Arc::clone(&events.timers),
             dispatchers: Arc::clone(&events.dispatchers),
-            sends: PendingCalls::default(),
+            sends: Batcher::new(node, node.options.queues.waiting_max),
             writer: Writer::new(node.random()),
             parked: Arc::clone(&events.parked),
-            settlements: PendingCalls::default(),
+            settlements: Batcher::new(node, node.options.queues.waiting_max),
             callers: Callers::new(node.options.requests.waiting_max),
             consumers: Arc::clone(&events.consumers),
             index: Arc::clone(&events.index),

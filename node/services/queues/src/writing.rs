@@ -4,15 +4,13 @@
 //! |---|---|
 //! | `send`, `rates`, `aliases` | encode messages as a record batch with delivery attributes |
 //! | `settle` | acknowledges, releases and extends leases |
-//! | `calls`, `pending_calls`, `batcher` | coalesce sends and settlements into shared commands |
+//! | `calls` | pass sends and settlements to the [batcher](kontiki_shards::batcher) |
 //! | `writer`, `attempt` | retry sends and publishes without duplicates |
 //! | [`staging`] | the steps of sends and settlements, for transactions that propose them |
 
 pub(crate) mod aliases;
 pub(crate) mod attempt;
-pub(crate) mod batcher;
 pub(crate) mod calls;
-pub(crate) mod pending_calls;
 pub(crate) mod rates;
 pub(crate) mod send;
 pub(crate) mod settle;

@@ -1,45 +1,32 @@
-//! Coalesces small unencoded writes to a partition into one batch while an earlier write is in
-//! flight.
+//! Merges small unencoded writes to a partition into one batch, while an earlier one is in flight.
 //!
-//! A write to an idle partition is proposed immediately. Later ones wait until the partition is
-//! idle, their batch is full, or [`Router::next_command_at`] allows another command. Writes of
-//! idempotent and transactional producers are never coalesced, because each of their batches has
-//! its own sequence numbers.
+//! Writes of idempotent and transactional producers are never merged, because each of their batches
+//! has its own sequence numbers. The node's memory limit for writes bounds those that wait.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
-use kontiki_shards::{Claim, Error, PartitionLocation, Router, Routing};
+use kontiki_records::BatchBuilder;
+use kontiki_shards::batcher::{BatchItem, BatchedCall, Batcher, Size, Window};
+use kontiki_shards::{
+    Admission, Claim, Error, Options, PartitionLocation, ProposeOptions, Router, Routing,
+};
 use kontiki_state::settings::{Settings, UNLIMITED};
-use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_storage::id::ShardId;
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{Acks, Data, PartitionName, PartitionWrite, ProduceAck, Record, RecordSet, check};
+use super::{Acks, Data, KafkaLimits, ProduceAck, Record, RecordSet, Semantics};
+use super::{acknowledgement, check};
 use crate::Log;
 
 type ResultSender = oneshot::Sender<Result<ProduceAck, Error>>;
 
-/// Writes waiting to be batched, by partition. The node's memory limit for writes bounds their
-/// size.
-#[derive(Debug, Default)]
-pub(crate) struct Batcher(Mutex<HashMap<PartitionId, PartitionBuffer>>);
-
-#[derive(Debug)]
-struct PartitionBuffer {
-    /// Number of this partition's batches in flight.
-    in_flight: usize,
-    last_sent: Instant,
-    location: PartitionLocation,
-    name: PartitionName,
-    settings: Settings,
-    pending: Vec<PendingWrite>,
-    bytes: usize,
-}
-
-#[derive(Debug)]
-struct PendingWrite {
+/// A write that may be merged with others.
+pub(crate) struct SmallWrite {
+    topic: String,
     set: RecordSet,
+    bytes: usize,
     deadline: Instant,
     result: ResultSender,
     /// Taken either to propose this write or to cancel it on timeout, so that only one of the two
@@ -47,24 +34,30 @@ struct PendingWrite {
     claim: Claim,
 }
 
-/// Counts one batch of a partition as in flight until it is dropped.
-pub(super) struct InFlightGuard {
-    log: Arc<Log>,
-    partition: PartitionId,
+impl BatchItem for SmallWrite {
+    fn size(&self) -> Size {
+        Size { messages: 1, bytes: self.bytes }
+    }
 }
 
-/// A write that may be coalesced with others.
-pub(super) struct SmallWrite {
-    pub(super) location: PartitionLocation,
-    pub(super) name: PartitionName,
-    pub(super) settings: Settings,
-    pub(super) set: RecordSet,
-    pub(super) deadline: Instant,
-}
+impl BatchedCall for SmallWrite {
+    type Service = Log;
+    /// Each append has a task, because other writes may wait for it to follow a move.
+    type Command = JoinHandle<()>;
 
-impl Batcher {
-    fn lock(&self) -> MutexGuard<'_, HashMap<PartitionId, PartitionBuffer>> {
-        self.0.lock().expect("the lock is not poisoned")
+    fn batcher(log: &Log) -> &Batcher<Self> {
+        &log.batcher
+    }
+
+    fn size_max(Options { produce, .. }: &Options) -> Size {
+        Size { messages: produce.gather_requests_max, bytes: produce.gather_bytes_max }
+    }
+
+    fn propose(window: &mut Window<Self>) {
+        let log = Arc::clone(&window.service);
+        let _order = log.lock_order();
+        let writes = window.take();
+        log.propose_small(window.location, writes, |append| window.in_flight.push_back(append));
     }
 }
 
@@ -98,147 +91,102 @@ impl Log {
         })
     }
 
-    /// Proposes the write immediately if its partition has no batch in flight, and buffers it
-    /// otherwise.
+    /// Submits a write after the partition's earlier ones.
     pub(super) fn write_small(
         self: &Arc<Self>,
-        small: SmallWrite,
-    ) -> Result<PartitionWrite, Error> {
-        let SmallWrite { location, name, settings, set, deadline } = small;
-        let partition = location.partition;
+        topic: String,
+        location: PartitionLocation,
+        settings: &Settings,
+        set: RecordSet,
+        deadline: Instant,
+    ) -> Result<CoalescedWrite, Error> {
         // Validate first, so that an invalid write cannot fail a shared batch.
-        check::record_set(&set, &settings, &self.node.options.produce)?;
-        let options = &self.node.options.produce;
-        let mut buffers = self.batcher.lock();
-        let buffer = buffers.entry(partition).or_insert_with(|| PartitionBuffer {
-            in_flight: 0,
-            last_sent: Instant::now(),
-            location,
-            name: name.clone(),
-            settings: settings.clone(),
-            pending: Vec::new(),
-            bytes: 0,
-        });
-        if buffer.in_flight == 0 {
-            buffer.in_flight = 1;
-            drop(buffers);
-            let guard = InFlightGuard { log: Arc::clone(self), partition };
-            return self.propose_set(location, name, &settings, set, deadline, Some(guard));
-        }
-        let bytes: usize = set.records.iter().map(check::record_bytes).sum();
-        let full = buffer.bytes + bytes > options.gather_bytes_max
-            || buffer.pending.len() >= options.gather_requests_max
-            || buffer.pending.first().is_some_and(|w| w.set.compression != set.compression);
-        let flushed = full.then(|| buffer.take());
-        if buffer.pending.is_empty() {
-            // A buffer lasts as long as its partition is busy, and these can change meanwhile.
-            (buffer.location, buffer.settings) = (location, settings);
-            self.flush_when_due(location, buffer.last_sent);
-        }
-        let (sender, result) = oneshot::channel();
-        let claim = Claim::default();
-        let pending = PendingWrite { set, deadline, result: sender, claim: claim.clone() };
-        buffer.pending.push(pending);
-        buffer.bytes += bytes;
-        // Propose while holding the lock, so that later writes cannot overtake this batch.
-        if let Some(batch) = flushed {
-            self.propose_coalesced(batch);
-        }
-        let (router, shard) = (self.node.router.clone(), location.shard);
-        Ok(PartitionWrite::Coalesced(CoalescedWrite { result, claim, router, shard, name }))
-    }
-
-    /// Schedules the batch that follows the one of `last_sent`. If the shard has no room, it
-    /// waits for those in flight.
-    fn flush_when_due(self: &Arc<Self>, location: PartitionLocation, last_sent: Instant) {
-        let Some(due) = self.node.router.next_command_at(location.shard, last_sent, false) else {
-            return;
+        check::record_set(&set, settings, &self.node.options.produce)?;
+        let bytes = |Record { key, value, headers, .. }: &Record| {
+            BatchBuilder::record_bytes_max(key.as_deref(), value.as_deref(), headers)
         };
-        let log = Arc::clone(self);
-        self.node.spawn("produce batcher", async move {
-            tokio::time::sleep_until(due).await;
-            let mut buffers = log.batcher.lock();
-            let Some(buffer) = buffers.get_mut(&location.partition) else { return };
-            if buffer.last_sent == last_sent && !buffer.pending.is_empty() {
-                log.propose_coalesced(buffer.take());
-            }
-        });
+        let bytes = set.records.iter().map(bytes).sum();
+        let ((result, response), claim) = (oneshot::channel(), Claim::default());
+        let write = SmallWrite { topic, set, bytes, deadline, result, claim: claim.clone() };
+        assert!(Batcher::submit(self, location, write), "the buffer has no limit of its own");
+        let (router, shard) = (self.node.router.clone(), location.shard);
+        Ok(CoalescedWrite { response, claim, router, shard })
     }
 
     /// Proposes a partition's buffered writes, so that they precede the next write.
-    pub(super) fn flush(self: &Arc<Self>, partition: PartitionId) {
-        let mut buffers = self.batcher.lock();
-        let Some(buffer) = buffers.get_mut(&partition) else { return };
-        if !buffer.pending.is_empty() {
-            let batch = buffer.take();
-            self.propose_coalesced(batch);
+    pub(super) fn flush(&self, location: PartitionLocation) {
+        if !self.batcher.is_busy(location.partition) {
+            return;
+        }
+        let _order = self.lock_order();
+        // Other clients may keep adding writes, which need not precede it.
+        let mut left = self.batcher.messages();
+        while left > 0
+            && let writes = self.batcher.take(location)
+            && !writes.is_empty()
+        {
+            left = left.saturating_sub(writes.len());
+            self.propose_small(location, writes, drop);
         }
     }
 
-    fn propose_coalesced(self: &Arc<Self>, batch: CoalescedBatch) {
-        let CoalescedBatch { location, name, settings, mut pending } = batch;
-        pending.retain(|pending| pending.claim.take());
-        let partition = location.partition;
-        // Dropping the guard takes a lock that the caller may hold. So only a running task creates
-        // it: a runtime that is shutting down drops a new task at once.
-        let log = Arc::clone(self);
-        let guard = move || InFlightGuard { log, partition };
-        let deadline = pending.iter().map(|pending| pending.deadline).max();
-        let deadline = deadline.unwrap_or_else(|| self.node.default_deadline());
-        if pending.is_empty() {
-            self.node.spawn("produce batcher", async move { drop(guard()) });
-            return;
+    fn lock_order(&self) -> MutexGuard<'_, ()> {
+        self.batch_order.lock().expect("nothing panics under this lock")
+    }
+
+    /// Proposes writes in as few batches as possible, and passes the task of each to `started`.
+    fn propose_small(
+        &self,
+        location: PartitionLocation,
+        writes: Vec<SmallWrite>,
+        mut started: impl FnMut(JoinHandle<()>),
+    ) {
+        let settings = self.node.catalog.settings_of(location.topic);
+        let records_max = self.node.options.produce.records_max as usize;
+        let mut writes = writes.into_iter().filter(|write| write.claim.take()).peekable();
+        while let Some(SmallWrite { topic, mut set, mut deadline, result, .. }) = writes.next() {
+            let mut senders = vec![(set.records.len() as u64, result)];
+            while let Some(next) = writes.next_if(|next| {
+                next.set.compression == set.compression
+                    && set.records.len() + next.set.records.len() <= records_max
+            }) {
+                deadline = deadline.max(next.deadline);
+                senders.push((next.set.records.len() as u64, next.result));
+                set.records.extend(next.set.records);
+            }
+            // Each write's keys and values were checked before it was buffered. A second check
+            // could fail all of them if the settings have changed since.
+            let (data, limits, native) =
+                (Data::Records(set), KafkaLimits::default(), Semantics::Native);
+            let batch = self.checked_batch(limits, data, &settings, false, None, native);
+            let options = ProposeOptions::applied_by(deadline).with_admission(Admission::Expiring);
+            let append = batch.map(|it| self.propose_batch(location, &topic, it, options, native));
+            started(self.node.spawn("small writes", async move {
+                let outcome = async { acknowledgement(append?, Acks::Quorum, native).await };
+                distribute(&outcome.await, senders);
+            }));
         }
-        let mut counts = Vec::with_capacity(pending.len());
-        let mut senders = Vec::with_capacity(pending.len());
-        let mut records: Vec<Record> = Vec::new();
-        let mut compression = kontiki_records::Compression::None;
-        for pending in pending {
-            compression = pending.set.compression;
-            counts.push(pending.set.records.len() as u64);
-            records.extend(pending.set.records);
-            senders.push(pending.result);
-        }
-        let set = RecordSet { records, compression, producer: None };
-        let write = self.propose_set(location, name, &settings, set, deadline, None);
-        self.node.spawn("produce batcher", async move {
-            let _guard = guard();
-            let outcome = match write {
-                Ok(write) => write.outcome(deadline).await,
-                Err(error) => Err(error),
-            };
-            distribute(&outcome, &counts, senders);
-        });
     }
 }
 
-/// A write that was merged with others into one batch. A separate task delivers its result.
+/// The caller's end of a [`SmallWrite`].
 pub(super) struct CoalescedWrite {
-    result: oneshot::Receiver<Result<ProduceAck, Error>>,
+    response: oneshot::Receiver<Result<ProduceAck, Error>>,
     claim: Claim,
     router: Router,
     shard: ShardId,
-    name: PartitionName,
 }
 
 impl CoalescedWrite {
-    pub(super) async fn outcome(mut self, deadline: Instant) -> Result<ProduceAck, Error> {
-        match tokio::time::timeout_at(deadline, &mut self.result).await {
-            Ok(Ok(outcome)) => outcome,
-            // The task was dropped because the process is stopping.
-            Ok(Err(_)) => Err(Error::stopping().about(&self.name)),
-            // Timed out before the write was proposed. `take` cancels it, so it is certain not to
-            // be stored.
-            Err(_) if self.claim.take() => Err(self.router.no_leader(self.shard).about(&self.name)),
-            Err(_) => Err(self.router.outcome_unknown(self.shard).about(&self.name)),
-        }
+    pub(super) async fn outcome(self, deadline: Instant) -> Result<ProduceAck, Error> {
+        self.router.batched_response(self.shard, self.response, self.claim, deadline, false).await
     }
 }
 
-/// Sends each coalesced write its result, with its own base offset.
-fn distribute(outcome: &Result<ProduceAck, Error>, counts: &[u64], senders: Vec<ResultSender>) {
+/// Sends each merged write, which has a number of records, its result with its own base offset.
+fn distribute(outcome: &Result<ProduceAck, Error>, senders: Vec<(u64, ResultSender)>) {
     let mut before = 0;
-    for (count, result) in counts.iter().zip(senders) {
+    for (count, result) in senders {
         let own = outcome.clone().map(|produced| ProduceAck {
             base_offset: produced.base_offset.map(|base| base + before),
             ..produced
@@ -246,44 +194,6 @@ fn distribute(outcome: &Result<ProduceAck, Error>, counts: &[u64], senders: Vec<
         before += count;
         // The caller may have stopped waiting.
         let _ = result.send(own);
-    }
-}
-
-/// Buffered writes that are proposed as one batch.
-struct CoalescedBatch {
-    location: PartitionLocation,
-    name: PartitionName,
-    settings: Settings,
-    pending: Vec<PendingWrite>,
-}
-
-impl PartitionBuffer {
-    fn take(&mut self) -> CoalescedBatch {
-        (self.bytes, self.last_sent) = (0, Instant::now());
-        self.in_flight += 1;
-        CoalescedBatch {
-            location: self.location,
-            name: self.name.clone(),
-            settings: self.settings.clone(),
-            pending: std::mem::take(&mut self.pending),
-        }
-    }
-}
-
-impl Drop for InFlightGuard {
-    fn drop(&mut self) {
-        let mut buffers = self.log.batcher.lock();
-        let Some(buffer) = buffers.get_mut(&self.partition) else { return };
-        buffer.in_flight -= 1;
-        if buffer.in_flight > 0 {
-            return;
-        }
-        if buffer.pending.is_empty() {
-            buffers.remove(&self.partition);
-        } else {
-            let batch = buffer.take();
-            self.log.propose_coalesced(batch);
-        }
     }
 }
 
@@ -305,7 +215,7 @@ mod tests {
         let (first, first_result) = oneshot::channel();
         let (abandoned, _) = oneshot::channel();
         let (third, third_result) = oneshot::channel();
-        distribute(&Ok(produced), &[2, 3, 1], vec![first, abandoned, third]);
+        distribute(&Ok(produced), vec![(2, first), (3, abandoned), (1, third)]);
         assert_eq!(first_result.await.unwrap().unwrap().base_offset, Some(100));
         assert_eq!(third_result.await.unwrap().unwrap().base_offset, Some(105));
     }
@@ -314,7 +224,7 @@ mod tests {
     async fn each_write_gets_the_batch_error() {
         let (first, first_result) = oneshot::channel();
         let (second, second_result) = oneshot::channel();
-        distribute(&Err(Error::stopping()), &[1, 1], vec![first, second]);
+        distribute(&Err(Error::stopping()), vec![(1, first), (1, second)]);
         assert_eq!(first_result.await.unwrap(), Err(Error::stopping()));
         assert_eq!(second_result.await.unwrap(), Err(Error::stopping()));
     }

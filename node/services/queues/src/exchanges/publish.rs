@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_shards::batch::BATCH_BYTES;
 use kontiki_shards::batching::batched;
 use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::options::bounds;
@@ -25,7 +26,7 @@ use crate::exchanges::publisher::PublishTicket;
 use crate::exchanges::subscribers::{Diversions, Subscriber};
 use crate::limits::check_count;
 use crate::lookup::{Destination, destination, find, queue_error, unknown_queue};
-use crate::messages::message::{BATCH_BYTES, NewMessage, SendOutcome, bytes_of};
+use crate::messages::message::{NewMessage, SendOutcome, bytes_of};
 use crate::state::Queues;
 use crate::writing::attempt::{
     AttemptPosition, PublishAttempt, Unfinished, is_temporary, is_unknown,

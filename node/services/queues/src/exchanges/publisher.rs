@@ -1,7 +1,7 @@
 //! Pipelines one client's publishes while preserving their order.
 //!
 //! Each publish call routes its messages and hands them to their queues before the next call
-//! starts. A queue stores messages in that order (see `pending_calls`). No call waits for an
+//! starts. A queue stores messages in that order (see `writing/calls`). No call waits for an
 //! earlier one to be stored, so a stalled queue delays only its own messages.
 
 use std::sync::Arc;
@@ -52,7 +52,7 @@ impl Publisher {
         node.supports(FeatureLevel::CHECKED_ORDER)
             && node.has_spare_write_budget()
             && !self.attempt.as_ref().is_some_and(|attempt| attempt.has_failures())
-            && self.queues.sends.lock().messages() <= node.options.queues.waiting_max / 2
+            && self.queues.sends.messages() <= node.options.queues.waiting_max / 2
     }
 
     /// Records that a call was refused before it got its place in the order.

@@ -18,8 +18,6 @@ pub const EXPIRES_AT: &str = "kontiki.expires-at";
 /// only if the wall clocks are ahead of the cluster's monotonic clock.
 pub const SENT_AT: &str = "kontiki.sent-at";
 
-/// Upper bound on the size of a batch without its records.
-pub const BATCH_BYTES: usize = 128;
 /// Upper bound on the size of the headers that the broker adds to a message, excluding the group
 /// and deduplication id.
 const OWN_HEADERS_BYTES: usize = 192;

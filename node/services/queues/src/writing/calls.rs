@@ -1,17 +1,39 @@
-//! Pending send and settle calls. Calls of one kind are coalesced into commands by `batcher`.
+//! Pending send and settle calls. Calls of one kind for a queue are merged into commands.
 
 use std::sync::Arc;
 
 use kontiki_shards::batch::Record;
-use kontiki_shards::{Claim, Error, Share};
+use kontiki_shards::batcher::{BatchItem, BatchedCall, Batcher, Size};
+use kontiki_shards::{Claim, Error, Options, PartitionLocation, Share};
 use kontiki_state::queue::tracking::Aliases;
 use kontiki_state::queue::{self, Attributes, FailureReport, Settlement};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::messages::message::SendOutcome;
+use crate::state::Queues;
 use crate::writing::attempt::AttemptPosition;
-use crate::writing::pending_calls::{BatchItem, Size};
+
+impl Queues {
+    /// Submits a call after the queue's earlier calls. Fails as throttled if the buffer is full.
+    pub(crate) fn submit_call<T: BatchedCall<Service = Self>>(
+        self: &Arc<Self>,
+        location: PartitionLocation,
+        call: T,
+    ) -> Result<(), Error> {
+        if Batcher::submit(self, location, call) {
+            return Ok(());
+        }
+        let Options { queues, produce, .. } = &self.node.options;
+        let (limit, retry_ms) = (queues.waiting_max, produce.retry_after_ms);
+        Err(Error::throttled("broker.queues.waiting_max", limit, retry_ms))
+    }
+}
+
+/// Returns the size limit of a command that merges sends or settlements.
+pub(crate) fn size_max(options: &Options) -> Size {
+    Size { messages: options.queues.gather_messages_max, bytes: options.queues.gather_bytes_max }
+}
 
 /// Delivers the result of a send to its caller.
 pub(crate) type SendResponder = oneshot::Sender<Result<Vec<SendOutcome>, Error>>;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
@@ -25,7 +24,6 @@ use kontiki_storage::id::{Offset, PartitionId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use self::window::SendWindow;
 use crate::limits::{ID_BYTES_MAX, check_count};
 use crate::lookup::count_if_full;
 use crate::lookup::queue_error;
@@ -36,14 +34,8 @@ use crate::messages::message::{
 use crate::messages::receipt::Ids;
 use crate::state::Queues;
 use crate::writing::aliases;
-use crate::writing::batcher::{BatchTask, BatchedCall};
 use crate::writing::calls::{SendCall, SendOptions};
-use crate::writing::pending_calls::PendingCalls;
 use crate::writing::writer::{Written, write_each};
-
-/// Extra wait after a send's deadline, so that its Raft command can still report a more specific
-/// error than a timeout.
-const RESULT_GRACE: Duration = Duration::from_millis(20);
 
 /// A request to send messages to one queue.
 #[derive(Debug, Clone)]
@@ -117,7 +109,7 @@ impl Queues {
         options: SendOptions,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + std::marker::Send + use<> {
         let SendOptions { deadline, share, position } = options;
-        let (responder, mut response) = oneshot::channel();
+        let (responder, response) = oneshot::channel();
         let (claim, router) = (Claim::default(), self.node.router.clone());
         let started = records.and_then(|(records, attributes, aliases)| {
             let (claim, position) = (claim.clone(), position.clone());
@@ -142,22 +134,7 @@ impl Queues {
         let awaits_outcome = position.is_some();
         async move {
             started?;
-            let mut result = tokio::time::timeout_at(deadline, &mut response).await;
-            if result.is_err() {
-                if claim.take() {
-                    return Err(router.no_leader(location.shard));
-                }
-                // The command was already proposed. Wait at least a little longer for it, because
-                // its own timeout error is more specific.
-                result = match awaits_outcome {
-                    true => Ok(response.await),
-                    false => tokio::time::timeout(RESULT_GRACE, response).await,
-                };
-            }
-            result
-                .ok()
-                .and_then(Result::ok)
-                .unwrap_or_else(|| Err(router.outcome_unknown(location.shard)))
+            router.batched_response(location.shard, response, claim, deadline, awaits_outcome).await
         }
     }
 
@@ -267,16 +244,6 @@ impl Queues {
 }
 
 type QueueRecords = (Vec<Record>, Vec<Attributes>, Option<Box<Aliases>>);
-
-impl BatchedCall for SendCall {
-    fn pending(queues: &Queues) -> &PendingCalls<Self> {
-        &queues.sends
-    }
-
-    fn serve(task: BatchTask<Self>, first: Self) -> BoxFuture<'static, ()> {
-        Box::pin(SendWindow::new(task).run(first))
-    }
-}
 
 /// Responds to the calls of one batch. If it was rejected, no other command may be in flight.
 async fn finish_calls(

@@ -1,12 +1,13 @@
 //! Settles leases (acknowledge, release, reject) or extends them. Calls that arrive while a command
 //! is in flight are coalesced into the next command.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, ProposeOptions};
+use kontiki_shards::batcher::{BatchedCall, Batcher, COMMANDS_MAX, Size, Window};
+use kontiki_shards::{Code, Error, Kind, Options, PartitionLocation, ProposeOptions};
 use kontiki_state::catalog::{Catalog, FeatureLevel};
 use kontiki_state::queue::{
     self, CLASS_BYTES_MAX, Command, ERROR_BYTES_MAX, FailureReport, Reply, Settlement, is_class,
@@ -22,9 +23,7 @@ use crate::limits::check_count;
 use crate::lookup::{queue_error, unexpected_reply};
 use crate::messages::receipt::{Ids, Receipt};
 use crate::state::Queues;
-use crate::writing::batcher::{BatchTask, BatchedCall};
-use crate::writing::calls::SettleCall;
-use crate::writing::pending_calls::PendingCalls;
+use crate::writing::calls::{SettleCall, size_max};
 
 /// An action on a leased message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -259,42 +258,32 @@ fn legacy_visibility_change(timeout_ms: i64) -> queue::Action {
 }
 
 impl BatchedCall for SettleCall {
-    fn pending(queues: &Queues) -> &PendingCalls<Self> {
+    type Service = Queues;
+    type Command = BoxFuture<'static, ()>;
+
+    fn batcher(queues: &Queues) -> &Batcher<Self> {
         &queues.settlements
     }
 
-    fn serve(task: BatchTask<Self>, first: Self) -> BoxFuture<'static, ()> {
-        Box::pin(serve_settlements(task, first))
+    fn size_max(options: &Options) -> Size {
+        size_max(options)
     }
-}
 
-async fn serve_settlements(mut task: BatchTask<SettleCall>, first: SettleCall) {
-    let (mut calls, mut in_flight) = (vec![first], VecDeque::new());
-    while !calls.is_empty() {
-        let (queues, location) = (&task.queues, task.location);
+    fn propose(window: &mut Window<Self>) {
+        // The commands in flight follow a move one by one, and a new one would overtake them.
+        let is_moving = |catalog: &Catalog| may_be_refused(catalog, window.location);
+        if !window.in_flight.is_empty() && window.service.node.catalog.read(is_moving) {
+            window.limit = 1;
+            return;
+        }
+        let calls = window.take();
         let deferred_until = calls.iter().map(|call| call.deferred_until).min().flatten();
-        let mut settled = Box::pin(settle_all(Arc::clone(queues), location, calls, deferred_until));
-        // The first poll proposes the command. Afterwards only the oldest is polled, so that the
-        // commands follow a move one by one.
-        if settled.as_mut().now_or_never().is_none() {
-            in_flight.push_back(settled);
-        }
+        let queues = Arc::clone(&window.service);
+        window.in_flight.push_back(settle_all(queues, window.location, calls, deferred_until));
+        window.limit = COMMANDS_MAX;
         // Waiting behind a deferred command would save no entry.
-        let is_spaced = deferred_until.is_none() || in_flight.len() >= UNSPACED_COMMANDS_MAX;
-        let mut is_moving = false;
-        while let Some(oldest) = in_flight.front_mut() {
-            tokio::select! {
-                biased;
-                () = oldest => drop(in_flight.pop_front()),
-                () = task.next_is_due(is_spaced), if !is_moving => {
-                    is_moving = queues.node.catalog.read(|it| may_be_refused(it, location));
-                    if !is_moving {
-                        break;
-                    }
-                }
-            }
-        }
-        calls = task.next();
+        window.is_spaced =
+            deferred_until.is_none() || window.in_flight.len() >= UNSPACED_COMMANDS_MAX;
     }
 }
 
@@ -304,12 +293,13 @@ fn may_be_refused(catalog: &Catalog, location: PartitionLocation) -> bool {
     last.is_some_and(|it| !it.is_finished() || it.host() != location.shard)
 }
 
-async fn settle_all(
+/// Proposes one command for the calls. The future responds to them.
+fn settle_all(
     queues: Arc<Queues>,
     location: PartitionLocation,
     mut all: Vec<SettleCall>,
     deferred_until: Option<Instant>,
-) {
+) -> BoxFuture<'static, ()> {
     let deadline = all.iter().map(|requests| requests.deadline).max();
     let deadline = deadline.unwrap_or_else(|| queues.node.default_deadline());
     let counts: Vec<usize> = all.iter().map(|requests| requests.settlements.len()).collect();
@@ -325,21 +315,23 @@ async fn settle_all(
     let command = Command::Settle { queue: location.partition, settlements, reasons };
     let options = ProposeOptions { deferred_until, ..ProposeOptions::applied_by(deadline) };
     let settled = queues.node.call_queue_with(location.shard, command, Vec::new(), options);
-    let settled = match settled.await {
-        Ok(Reply::Settled(settled)) if settled.len() == actions.len() => Ok(settled),
-        Ok(reply) => Err(unexpected_reply(&reply)),
-        Err(error) => Err(error),
-    };
-    if let Ok(settled) = &settled {
-        queues.metrics.queue.count(&actions, settled);
-    }
-    let mut first = 0;
-    for (requests, count) in all.into_iter().zip(counts) {
-        let own = settled.as_ref().map(|settled| settled[first..first + count].to_vec());
-        first += count;
-        // The caller may have gone.
-        let _ = requests.responder.send(own.map_err(Error::clone));
-    }
+    Box::pin(async move {
+        let settled = match settled.await {
+            Ok(Reply::Settled(settled)) if settled.len() == actions.len() => Ok(settled),
+            Ok(reply) => Err(unexpected_reply(&reply)),
+            Err(error) => Err(error),
+        };
+        if let Ok(settled) = &settled {
+            queues.metrics.queue.count(&actions, settled);
+        }
+        let mut first = 0;
+        for (requests, count) in all.into_iter().zip(counts) {
+            let own = settled.as_ref().map(|settled| settled[first..first + count].to_vec());
+            first += count;
+            // The caller may have gone.
+            let _ = requests.responder.send(own.map_err(Error::clone));
+        }
+    })
 }
 
 /// Collects the failure reasons of the messages that one Raft command settles. Consecutive messages

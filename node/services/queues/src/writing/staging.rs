@@ -2,13 +2,14 @@
 //! uses them, because it proposes the commands itself.
 
 use bytes::Bytes;
+pub use kontiki_shards::batch::BATCH_BYTES;
 use kontiki_shards::{Error, PartitionLocation, batch};
 use kontiki_state::partition::BatchHeader;
 use kontiki_state::queue::{Action, Enqueue, EnqueueReply, QueueSettings, SettleOutcome};
 
 pub use crate::limits::check_count;
 pub use crate::lookup::{Destination, destination, unknown_queue};
-pub use crate::messages::message::{BATCH_BYTES, bytes_of};
+pub use crate::messages::message::bytes_of;
 use crate::messages::message::{NewMessage, SendOutcome};
 use crate::state::Queues;
 pub use crate::writing::rates::RateDemand;

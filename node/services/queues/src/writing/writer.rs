@@ -1,6 +1,6 @@
 //! Proposes the writes of send calls, and repeats them after a lost response.
 //!
-//! Only a partition's batch task (see `batcher`) may call [`Queues::start_write`], because a
+//! Only a partition's window (see `send/window`) may call [`Queues::start_write`], because a
 //! [`WriteOnce`] command supersedes the node's earlier ones for that partition.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,6 +53,11 @@ pub(crate) struct PendingWrite {
 }
 
 impl PendingWrite {
+    /// Returns a write that has failed before it was proposed.
+    pub(crate) fn rejected(error: Error) -> Self {
+        Self { reply: std::future::ready(Err(error)).boxed(), repeatable: None, count: 1 }
+    }
+
     pub(crate) fn sequence(&self) -> Option<u64> {
         self.repeatable.as_ref().map(|(command, _)| command.sequence)
     }
@@ -148,7 +153,7 @@ impl Queues {
     fn fail_expired_sends(&self, location: PartitionLocation) {
         let now = Instant::now();
         let is_expired = |call: &SendCall| call.deadline <= now || self.node.is_isolated();
-        let expired = self.sends.lock().take_if(location.partition, is_expired);
+        let expired = self.sends.take_if(location.partition, is_expired);
         for call in expired {
             call.respond(self, location, Err(&self.node.router.no_leader(location.shard)), 0);
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Header};
+use kontiki_shards::batch::BATCH_BYTES;
 use kontiki_shards::batch::Record;
 use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::leader_read::lost_messages;
@@ -33,8 +34,6 @@ use crate::writing::send::priority_and_group;
 
 /// Maximum bytes of messages that one command moves to another queue.
 const TRANSFER_BYTES_MAX: usize = 1 << 20;
-/// Upper bound on the size of a record batch without its records.
-const BATCH_BYTES: usize = 128;
 
 /// Whether dead-letter headers are added to messages that move to another queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
