@@ -399,3 +399,66 @@ async fn later_leases_do_not_overtake_a_full_response() {
     let receiving = Box::pin(node.receive_pipelined(&consumer, 3_000, async {}));
     tokio::join!(node.send_steadily(3_000), receiving);
 }
+
+/// Returns a standing receive of a consumer whose leases must not wait on its node.
+fn short_lease_receive(consumer: &Arc<Attachment>, credit: u32) -> Receive {
+    Receive {
+        queue: "q".to_owned(),
+        max: credit,
+        lease_ms: Some(2_000),
+        wait_ms: 10_000,
+        consumer: consumer.id.clone(),
+        priority: consumer.priority,
+        attachment: Some(Arc::clone(consumer)),
+        credit: Some(credit),
+        is_standing: true,
+        ..Receive::default()
+    }
+}
+
+impl TestNode {
+    /// Receives until a response has messages, and returns their number.
+    async fn receive_short(&self, consumer: &Arc<Attachment>, credit: u32) -> usize {
+        loop {
+            let received = self.session.receive(short_lease_receive(consumer, credit)).await;
+            if let count @ 1.. = received.expect("received").len() {
+                return count;
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn credit_that_is_added_during_a_receive_with_short_leases_keeps_its_priority() {
+    let node = node().await;
+    node.create_q(&[]).await;
+    let high = Attachment::new("q", "high", 5, false);
+    let receiving = async {
+        let mut count = node.receive_short(&high, 1).await;
+        while count < 10 {
+            count += node.receive_short(&high, 10 - count as u32).await;
+        }
+    };
+    let sending = async {
+        sleep(Duration::from_secs(1)).await;
+        high.set_credit(10);
+        sleep(Duration::from_millis(1)).await;
+        node.send_q(vec![sized(1); 12]).await;
+    };
+    let all = async { tokio::join!(node.receive_q(20, 5_000), receiving, sending).0 };
+    let low = tokio::time::timeout(Duration::from_secs(2), Box::pin(all)).await;
+    assert_eq!(low.expect("no lease has expired").expect("received").len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_leases_are_granted_only_while_their_consumer_receives() {
+    let node = node().await;
+    node.create_q(&[]).await;
+    let consumer = Attachment::new("q", "c", 0, false);
+    node.send_q(vec![sized(1)]).await;
+    assert_eq!(node.receive_short(&consumer, 10).await, 1);
+    node.send_q(vec![sized(1); 3]).await;
+    sleep(Duration::from_millis(20)).await;
+    assert_eq!(node.available_q().await, 3);
+    assert_eq!(node.receive_short(&consumer, 9).await, 3);
+}

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult, deleted_error};
+use kontiki_shards::standing::DeliverySender;
 use kontiki_shards::wire::{
     Consumer, DeliveredMessage, Peek, QueueConsumers, QueueCounts, Receive, Response,
 };
@@ -136,7 +137,8 @@ async fn receive(
             return empty_response(reading, until).await;
         }
         let pending = admit(queues, reading, &receive, until).await?;
-        return Box::pin(standing::serve(reading, queue, pending, deliveries, until)).await;
+        let once = receive.delivers_once == Some(true);
+        return Box::pin(standing::serve(reading, queue, pending, deliveries, once, until)).await;
     }
     let limit = reading.node.options.queues.receive_bytes_max as u64;
     // The error of a postponed batch is returned only if no other message can be delivered, and
@@ -284,9 +286,14 @@ async fn lease(
     Ok(leased.map_err(late)??.unwrap_or_else(|| pending.guard(Vec::new())))
 }
 
+/// Returns the destination of a standing receive that continues after a delivery.
+fn continuous_deliveries(receive: &Receive) -> Option<&DeliverySender> {
+    receive.deliveries.as_ref().filter(|_| receive.delivers_once != Some(true))
+}
+
 fn acquire(receive: &Receive) -> Acquire {
     let Receive { max, lease_ms, attempt, .. } = *receive;
-    let max = if receive.deliveries.is_some() { MESSAGES_MAX as u32 } else { max };
+    let max = if continuous_deliveries(receive).is_some() { MESSAGES_MAX as u32 } else { max };
     let (polls, is_sqs) = (receive.wait_ms == 0, receive.is_sqs == Some(true));
     let is_renewed = receive.is_renewed == Some(true);
     Acquire { max, lease_ms, attempt, polls, is_sqs, is_renewed, ..Acquire::default() }
@@ -299,7 +306,7 @@ async fn admit(
     receive: &Receive,
     until: Instant,
 ) -> Result<PendingReceive, Error> {
-    let kind = match (receive.deliveries.clone(), receive.credit) {
+    let kind = match (continuous_deliveries(receive).cloned(), receive.credit) {
         (Some(mut deliveries), _) => ReceiveKind::Standing(deliveries.credit().limit),
         (None, Some(credit)) => ReceiveKind::Credited(credit),
         (None, None) if receive.evenly == Some(true) => ReceiveKind::Even,

@@ -65,6 +65,9 @@ pub struct Receive {
     /// The node that forwards a polling consumer's long poll.
     #[n(18)]
     pub polling_node: Option<u32>,
+    /// Whether a standing receive ends with its first delivery, like a poll.
+    #[n(19)]
+    pub delivers_once: Option<bool>,
     /// Makes this a [standing receive](crate::standing), whose messages go there.
     #[cbor(skip)]
     pub deliveries: Option<DeliverySender>,

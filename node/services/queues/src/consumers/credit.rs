@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use kontiki_records::Record;
 use kontiki_shards::Error;
 use kontiki_shards::standing::{Credit, Inbox, InboxEvent};
-use kontiki_shards::wire::{DeliveredMessage, PeerRequest as _, Response, call};
+use kontiki_shards::wire::{DeliveredMessage, PeerRequest as _, Receive, Response, call};
 
 use crate::limits::MESSAGES_MAX;
 use crate::messages::records::records_of;
@@ -33,11 +33,25 @@ pub(crate) struct CreditState {
     empty_polls: u32,
 }
 
+/// The parameters of a standing receive that follow the queue's settings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StandingMode {
+    /// Whether its leases describe the client.
+    is_tracked: bool,
+    delivers_once: bool,
+}
+
+impl StandingMode {
+    pub(crate) fn of(request: &Receive) -> Self {
+        let delivers_once = request.delivers_once == Some(true);
+        Self { is_tracked: request.recipient.is_some(), delivers_once }
+    }
+}
+
 #[derive(Debug)]
 struct Standing {
     inbox: Inbox,
-    /// Whether its leases describe the client.
-    is_tracked: bool,
+    mode: StandingMode,
     taken: u64,
     /// Whether something was waiting at the last check, and nothing was taken since.
     was_waiting: bool,
@@ -60,15 +74,15 @@ impl CreditState {
         }
     }
 
-    /// Whether the standing receive, if any, has these parameters. `None`: the consumer polls.
-    pub(crate) fn is_compatible(&self, is_tracked: Option<bool>) -> bool {
-        self.standing.as_ref().is_none_or(|it| Some(it.is_tracked) == is_tracked)
+    /// Whether the standing receive, if any, has this mode.
+    pub(crate) fn is_compatible(&self, mode: StandingMode) -> bool {
+        self.standing.as_ref().is_none_or(|it| it.mode == mode)
     }
 
     /// Prepares to wait for messages. Starts a standing receive with `open`, if there is none.
     pub(crate) fn request(
         &mut self,
-        is_tracked: bool,
+        mode: StandingMode,
         read_ahead: u32,
         is_refill: bool,
         open: impl FnOnce() -> Inbox,
@@ -79,7 +93,7 @@ impl CreditState {
         }
         let standing = self.standing.get_or_insert_with(|| Standing {
             inbox: open(),
-            is_tracked,
+            mode,
             taken: 0,
             was_waiting: false,
             messages: VecDeque::new(),
@@ -146,8 +160,8 @@ impl CreditState {
         is_stalled
     }
 
-    /// Returns the wait of a poll that stands in for a standing receive. It cannot report credit
-    /// that settlements add, so it is repeated soon if much of that is in use.
+    /// Returns the wait of a poll at a feature level without standing receives. It cannot report
+    /// credit that settlements add, so it is repeated soon if much of that is in use.
     pub(crate) fn poll_wait_ms(&mut self, max: u32, wait_ms: u32) -> u32 {
         self.largest_poll = self.largest_poll.max(max);
         if max * 8 > self.largest_poll * 7 {

@@ -16,7 +16,7 @@ use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 
 use crate::consumers::attachment::Attachment;
-use crate::consumers::credit::Messages;
+use crate::consumers::credit::{Messages, StandingMode};
 use crate::consumers::gateway::check_id;
 use crate::delivery::leased::{LeaseGuard, Leased};
 use crate::delivery::recipient::Recipient;
@@ -31,7 +31,7 @@ use crate::state::Queues;
 
 /// The shortest lease that may run while its message waits on the consumer's node, unless the
 /// gateway renews it. Its expiry would use up an attempt.
-const STANDING_LEASE_MS_MIN: i64 = 5_000;
+const BUFFERED_LEASE_MS_MIN: i64 = 5_000;
 
 /// A request for messages.
 #[derive(Debug, Clone, Default)]
@@ -91,10 +91,10 @@ pub struct Receive {
 }
 
 impl Receive {
-    fn may_stand(&self, settings: &QueueSettings) -> bool {
+    /// Whether leases may wait on the consumer's node for its next receive.
+    fn may_be_buffered(&self, settings: &QueueSettings) -> bool {
         let lease_ms = self.lease_ms.unwrap_or(settings.lease_ms);
-        let is_safe = settings.has_spare_attempts() && lease_ms >= STANDING_LEASE_MS_MIN;
-        self.is_standing && (self.is_renewed || is_safe)
+        self.is_renewed || settings.has_spare_attempts() && lease_ms >= BUFFERED_LEASE_MS_MIN
     }
 
     fn check(&self) -> Result<(), Error> {
@@ -155,8 +155,7 @@ impl Queues {
         receive.check()?;
         let (location, settings) = self.queue(&receive.queue)?;
         check_id(&receive.consumer, &settings)?;
-        let may_stand =
-            receive.may_stand(&settings) && self.node.supports(FeatureLevel::STANDING_CREDIT);
+        let delivers_once = receive.is_standing && !receive.may_be_buffered(&settings);
         let Receive { queue, max, lease_ms, wait_ms, consumer, priority, .. } = receive;
         if max == 0 && !self.node.supports(FeatureLevel::PIPELINED_LEASES) {
             return Ok(Vec::new());
@@ -183,6 +182,7 @@ impl Queues {
             read_ahead: (receive.read_ahead > 0).then_some(receive.read_ahead),
             is_sqs: is_sqs.then_some(true),
             is_renewed: receive.is_renewed.then_some(true),
+            delivers_once: delivers_once.then_some(true),
             deliveries: None,
             polling_node: (wait_ms > 0 && receive.attachment.is_none()).then_some(self.node.id.0),
         };
@@ -192,7 +192,7 @@ impl Queues {
         let received = match &receive.attachment {
             None => self.lease(location, request).await.map(Some),
             Some(consumer) if receive.is_standing => {
-                self.receive_standing(consumer, location, request, may_stand).await
+                self.receive_standing(consumer, location, request).await
             }
             Some(consumer) => {
                 consumer.discard_unseen();
@@ -211,24 +211,23 @@ impl Queues {
         Ok(all.map(|(it, record)| received_message(&ids, it, record, suffix.as_deref())).collect())
     }
 
-    /// Receives for a consumer with standing credit. It polls unless the credit `may_stand`.
+    /// Receives for a consumer with standing credit. It polls at an older feature level.
     async fn receive_standing(
         &self,
         consumer: &Arc<Attachment>,
         location: PartitionLocation,
         request: wire::Receive,
-        may_stand: bool,
     ) -> Result<Option<Leased>, Error> {
         let (max, read_ahead) = (request.max, request.read_ahead.unwrap_or(0));
-        let is_tracked = request.recipient.is_some();
-        if !consumer.credit().is_compatible(may_stand.then_some(is_tracked)) {
+        let mode = StandingMode::of(&request);
+        if !consumer.credit().is_compatible(mode) {
             consumer.discard_unseen();
         }
         consumer.set_credit(request.credit.unwrap_or(max));
         let lease = |attachment, is_stored: bool| async move {
             let request = wire::Receive { attachment, ..request };
             // Only a stored consumer can have the leases returned that it has not seen.
-            if !may_stand || !is_stored {
+            if !is_stored || !self.node.supports(FeatureLevel::STANDING_CREDIT) {
                 let wait_ms = consumer.credit().poll_wait_ms(max, request.wait_ms);
                 let leased = self.lease(location, wire::Receive { wait_ms, ..request }).await?;
                 consumer.credit().record_poll(leased.delivered.is_empty());
@@ -236,7 +235,7 @@ impl Queues {
             }
             let deadline = deadline_of(&request);
             let open = || self.node.open_receive(location, request, deadline);
-            consumer.credit().request(is_tracked, read_ahead, max == 0, open);
+            consumer.credit().request(mode, read_ahead, max == 0, open);
             let messages =
                 poll_fn(|it| consumer.credit().poll_messages(max, read_ahead, it)).await?;
             Ok(self.guarded(location, messages))

@@ -27,12 +27,13 @@ struct StandingReceive<'a> {
     has_delivered: bool,
 }
 
-/// Delivers messages until the receive ends.
+/// Delivers messages until the receive ends, or only `once`.
 pub(super) async fn serve(
     reading: &ReadContext<'_>,
     queue: PartitionId,
     receive: PendingReceive,
     deliveries: DeliverySender,
+    once: bool,
     until: Instant,
 ) -> Result<ReadOutput, Error> {
     let (unsent, sent, skipped, has_delivered) = (receive.guard(Vec::new()), 0, 0, false);
@@ -46,7 +47,7 @@ pub(super) async fn serve(
         skipped,
         has_delivered,
     };
-    let served = timeout_at(reading.deadline, standing.run(until)).await;
+    let served = timeout_at(reading.deadline, standing.run(once, until)).await;
     let has_leases = !standing.unsent.grants().is_empty() || standing.receive.has_outstanding();
     let has_delivered = standing.has_delivered;
     drop(standing);
@@ -67,8 +68,8 @@ pub(super) async fn serve(
 }
 
 impl StandingReceive<'_> {
-    async fn run(&mut self, until: Instant) -> Result<(), Error> {
-        loop {
+    async fn run(&mut self, once: bool, until: Instant) -> Result<(), Error> {
+        while !(once && self.has_delivered) {
             let credit = self.deliveries.credit();
             let limit = credit.limit.saturating_add(self.skipped);
             self.receive.grant(Credit { limit, ..credit }, self.sent + self.skipped);
@@ -93,6 +94,7 @@ impl StandingReceive<'_> {
                 }
             }
         }
+        Ok(())
     }
 
     /// Sends the first unsent messages, as many as fit in a response; none for an empty refill.

@@ -23,7 +23,7 @@ pub(crate) enum ReceiveKind {
     Even,
     /// Like `Even`, and its consumer can accept this many in all.
     Credited(u32),
-    /// Like `Credited`, but it continues after a delivery, and its limit can change.
+    /// Like `Credited`, but it continues after a delivery.
     Standing(u64),
 }
 
