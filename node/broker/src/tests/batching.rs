@@ -1,14 +1,16 @@
-//! Concurrent sends and settlements are batched into shared Raft commands.
+//! Concurrent sends, settlements and small records are batched into shared Raft commands.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_state::settings::Overrides;
 
 use super::events_read::empty_node;
-use super::node::{TestNode, node};
+use super::node::{TestNode, node, node_with, record};
+use crate::produce::{self, Acks, Compression, Data, PartitionRecords, RecordSet};
 use crate::queues::{Action, Create, NewMessage, Receive, Send, SendOutcome, Settle};
-use crate::{Code, Error, Kind};
+use crate::{Code, Error, Kind, Options, Routing};
 
 const CALLS: usize = 50;
 
@@ -161,4 +163,42 @@ async fn later_commands_do_not_overtake_the_rest_of_a_rejected_batch() {
     let received = node.session.receive(receive).await.unwrap();
     let expected = (0..CALLS).filter(is_valid).map(|number| numbered(number).body);
     assert_eq!(Vec::from_iter(received.into_iter().map(|it| it.body)), Vec::from_iter(expected));
+}
+
+/// Writes one record of each size and codec to the topic `t` without waiting, and expects them to
+/// be stored in this order.
+async fn produce_in_order(node: &TestNode, writes: impl Iterator<Item = (usize, Compression)>) {
+    let start = |(bytes, compression)| {
+        let set = RecordSet { records: vec![record(&vec![7; bytes])], compression, producer: None };
+        let partitions =
+            vec![PartitionRecords { topic: "t".into(), partition: 0, data: Data::Records(set) }];
+        let (acks, timeout, routing) = (Acks::Quorum, Duration::from_secs(10), Routing::Forward);
+        node.session.produce(produce::Request { acks, timeout, routing, partitions }).unwrap()
+    };
+    let started: Vec<_> = writes.map(start).collect();
+    for (offset, mut results) in (0..).zip(join_all(started).await) {
+        assert_eq!(results.remove(0).expect("stored").base_offset, Some(offset));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_records_keep_their_order_among_large_ones_and_other_codecs() {
+    let node = node().await;
+    node.create("t", 1, Overrides::default()).await;
+    let write = |number: usize| {
+        let codec = if number % 7 < 2 { Compression::Lz4 } else { Compression::None };
+        (if number % 40 == 39 { 50_000 } else { 3_000 }, codec)
+    };
+    produce_in_order(&node, (0..200).map(write)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_records_are_not_merged_beyond_the_limits_of_a_batch() {
+    let mut few_records = Options::default();
+    few_records.produce.records_max = 5;
+    for (options, message_bytes_max) in [(Options::default(), Some(2_000)), (few_records, None)] {
+        let node = Box::pin(node_with(options)).await;
+        node.create("t", 1, Overrides { message_bytes_max, ..Overrides::default() }).await;
+        produce_in_order(&node, std::iter::repeat_n((500, Compression::None), CALLS)).await;
+    }
 }
