@@ -56,13 +56,13 @@ impl RaftNode {
         }
     }
 
-    /// Whether a link to or from `node` has been replaced since `since`. That node has then
-    /// probably abandoned its earlier calls, and could not cancel them.
+    /// Returns when a link to or from `node` was last replaced. That node has probably abandoned
+    /// its earlier calls, and could not cancel them.
     #[must_use]
-    pub fn has_reconnected(&self, node: NodeId, since: Instant) -> bool {
-        let Some(link) = self.0.links.get(node) else { return false };
+    pub fn reconnected_at(&self, node: NodeId) -> Option<Instant> {
+        let link = self.0.links.get(node)?;
         let lost_at = *link.lost_at();
-        lost_at.max(link.contact().peer_relayed_at).is_some_and(|at| at > since)
+        lost_at.max(link.contact().peer_relayed_at)
     }
 
     /// Resolves when the link to `node` next connects through a relay. Earlier calls to that node

@@ -7,7 +7,7 @@ use kontiki_broker::cluster::ProblemKind;
 use kontiki_client::v1;
 use kontiki_simulation::cluster::{ClientHost, StopMode, host};
 use tokio::time::{Instant, sleep};
-use tonic::Response;
+use tonic::{Response, Status};
 use v1::log_client::LogClient;
 use v1::queue_client::QueueClient;
 
@@ -15,6 +15,7 @@ use crate::setup::{CATALOG, DATA, Situation, client, direct};
 use crate::write;
 
 const FAULT: usize = 0;
+const QUEUE: &str = "jobs";
 
 /// Starts a cluster with the default keepalive, in which dead connections linger, and waits until
 /// its links are measured.
@@ -112,41 +113,61 @@ fn many_long_polls_on_a_node_that_was_cut_off_delay_a_message_no_longer_than_one
     assert!(many < one + Duration::from_millis(500), "{many:?} instead of {one:?}");
 }
 
-/// Cuts the links of a polling node 2, and returns how long a later message takes to a consumer.
-fn send_after_cutting_off_long_polls(polls: usize, peers: &[u32], delay_ms: u64) -> Duration {
-    let request = || v1::ReceiveRequest {
-        queue: "jobs".to_owned(),
-        wait_ms: 20_000,
-        lease_ms: 60_000,
-        ..Default::default()
-    };
-    let receive = move |node| async move {
-        // The timeout of `call` is shorter than the poll.
-        let channel = direct().call(node, async |it| Ok(Response::new(it))).await.unwrap();
-        QueueClient::new(channel).receive(request()).await.map(Response::into_inner)
-    };
+#[test]
+fn a_long_poll_that_began_after_a_relay_outlasts_an_abandoned_one() {
+    let mut it = cut_off_long_polls(1, &[1]);
+    it.run(async {
+        sleep(Duration::from_secs(7)).await;
+        let sending = async {
+            sleep(Duration::from_millis(500)).await;
+            send_job().await;
+        };
+        assert_eq!(tokio::join!(receive_job(2), sending).0.unwrap().messages.len(), 1);
+    });
+}
+
+async fn receive_job(node: u32) -> Result<v1::ReceiveResponse, Status> {
+    let (queue, wait_ms, lease_ms) = (QUEUE.to_owned(), 20_000, 60_000);
+    let request = v1::ReceiveRequest { queue, wait_ms, lease_ms, ..Default::default() };
+    // The timeout of `call` is shorter than the poll.
+    let channel = direct().call(node, async |it| Ok(Response::new(it))).await.unwrap();
+    QueueClient::new(channel).receive(request).await.map(Response::into_inner)
+}
+
+async fn send_job() {
+    let messages = vec![v1::OutgoingMessage { body: "job".into(), ..Default::default() }];
+    let send = v1::SendRequest { queue: QUEUE.to_owned(), messages, ..Default::default() };
+    client().admin().send(send).await.unwrap();
+}
+
+/// Starts a cluster with long polls on node 2, and cuts that node's links to `peers`.
+fn cut_off_long_polls(polls: usize, peers: &[u32]) -> Situation {
     let mut it = start(3);
-    it.run(async move {
+    it.run(async {
         let settings = [("attempts_max".to_owned(), "1".to_owned())].into();
         let create =
-            v1::CreateQueueRequest { queue: request().queue, settings, ..Default::default() };
+            v1::CreateQueueRequest { queue: QUEUE.to_owned(), settings, ..Default::default() };
         client().admin().create_queue(create).await.unwrap();
     });
     it.cluster.add_client(ClientHost::Readers, async move {
-        for result in join_all((0..polls).map(|_| receive(2))).await {
+        for result in join_all((0..polls).map(|_| receive_job(2))).await {
             assert!(!result.is_ok_and(|it| !it.messages.is_empty()));
         }
     });
     it.wait_ms(500);
     peers.iter().for_each(|peer| cut(&mut it, 2, *peer));
+    it
+}
+
+/// Returns how long a message that is sent after the cut takes to a consumer.
+fn send_after_cutting_off_long_polls(polls: usize, peers: &[u32], delay_ms: u64) -> Duration {
+    let mut it = cut_off_long_polls(polls, peers);
     let (sender, elapsed) = std::sync::mpsc::sync_channel(1);
     it.run(async move {
         sleep(Duration::from_millis(delay_ms)).await;
         let started = Instant::now();
-        let messages = vec![v1::OutgoingMessage { body: "job".into(), ..Default::default() }];
-        let send = v1::SendRequest { queue: request().queue, messages, ..Default::default() };
-        client().admin().send(send).await.unwrap();
-        assert_eq!(receive(1).await.unwrap().messages.len(), 1);
+        send_job().await;
+        assert_eq!(receive_job(1).await.unwrap().messages.len(), 1);
         sender.send(started.elapsed()).unwrap();
     });
     elapsed.try_recv().unwrap()

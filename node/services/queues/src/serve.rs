@@ -189,15 +189,16 @@ async fn receive(
 }
 
 /// Whether the response to a long poll would probably be lost, which would cost its messages an
-/// attempt. The connection's keepalive ends such a poll much later.
-async fn is_cut_off(reading: &ReadContext<'_>, node: NodeId, until_ms: i64) -> bool {
+/// attempt. The connection's keepalive ends such a poll much later. Returns the time before which
+/// that holds for all polls from its node.
+async fn cut_off_at(reading: &ReadContext<'_>, node: NodeId, until_ms: i64) -> Option<Instant> {
     // A request that has not waited shows by itself that its node is connected.
     let (waited, commit_time) = (reading.started.elapsed(), reading.replica.commit_time().duration);
     if waited <= commit_time * 2 {
-        return false;
+        return None;
     }
-    if reading.node.raft.has_reconnected(node, reading.started) {
-        return true;
+    if let Some(at) = reading.node.raft.reconnected_at(node).filter(|at| *at > reading.started) {
+        return Some(at);
     }
     // Usually that node has just responded to the lease's entry, so this needs no round trip.
     let since = reading.started + (waited - commit_time);
@@ -206,12 +207,13 @@ async fn is_cut_off(reading: &ReadContext<'_>, node: NodeId, until_ms: i64) -> b
     let left_ms = u64::try_from(until_ms.saturating_sub(reading.node.raft.time_ms())).unwrap_or(0);
     let least = POLL_CHECK_MIN + reading.node.raft.round_trip(node).unwrap_or_default();
     let limit = Duration::from_millis(left_ms / 2).max(least);
-    match tokio::time::timeout(limit, responds).await {
+    let is_silent = match tokio::time::timeout(limit, responds).await {
         Ok(Some(responds)) => !responds,
         // The link from this node may still be opening.
         Ok(None) => waited >= POLL_SILENCE_MAX,
         Err(_) => true,
-    }
+    };
+    is_silent.then(Instant::now)
 }
 
 fn remote_poller(reading: &ReadContext<'_>, receive: &Receive) -> Option<NodeId> {
@@ -228,7 +230,7 @@ async fn sibling_is_cut_off(queues: &Queues, reading: &ReadContext<'_>, receive:
 }
 
 /// Like [`lease`], but attaches a polling consumer again if it has just timed out, and leases
-/// nothing to one that [is cut off](is_cut_off).
+/// nothing to one that [is cut off](cut_off_at).
 async fn lease_attached(
     queues: &Arc<Queues>,
     reading: &ReadContext<'_>,
@@ -246,10 +248,12 @@ async fn lease_attached(
             }
             Ok(leased) if !leased.grants().is_empty() => {
                 let Some(node) = remote_poller(reading, receive) else { return Ok(leased) };
-                if !is_cut_off(reading, node, leased.grants()[0].until_ms).await {
+                let Some(at) = cut_off_at(reading, node, leased.grants()[0].until_ms).await else {
                     return Ok(leased);
-                }
-                queues.cut_off_at.send_modify(|all| _ = all.insert(node, Instant::now()));
+                };
+                queues.cut_off_at.send_modify(|all| {
+                    all.entry(node).and_modify(|known| *known = at.max(*known)).or_insert(at);
+                });
                 // Dropping the leases returns their messages.
                 let (shard, queue) = (reading.replica.id(), PartitionId(receive.queue));
                 return Ok(LeaseGuard::new(reading.node, shard, queue, Vec::new()));
