@@ -57,7 +57,6 @@ pub(crate) struct Observation {
     /// If reading ahead is allowed: the available messages that it must leave, and the most that it
     /// may lease.
     pub(crate) read_ahead: Option<(u64, u64)>,
-    pub(crate) has_short_commits: bool,
 }
 
 /// The events that a scheduler had seen before its queue was read.

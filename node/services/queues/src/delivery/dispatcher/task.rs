@@ -311,7 +311,6 @@ impl Task {
             tracks_demand: settings.exempts_demand(),
             unsent_max: u32::try_from(fitting).unwrap_or(u32::MAX).max(1),
             read_ahead: settings.allows_read_ahead().then_some((reserve.min(RESERVE_MAX), leases)),
-            has_short_commits: self.dispatcher.replica.commit_time().is_short,
         }
     }
 }

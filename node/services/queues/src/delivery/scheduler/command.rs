@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_raft::SHORT_COMMIT;
-use kontiki_shards::{Error, Router};
+use kontiki_shards::Error;
 use kontiki_state::queue::{Acquire, ConsumerWakeup, Grant};
 use tokio::time::Instant;
 
@@ -61,7 +60,6 @@ pub(super) struct InFlightCommand {
     needs_interleaving: bool,
     version: u64,
     cursor: u64,
-    submitted_at: Instant,
 }
 
 impl Scheduler {
@@ -86,11 +84,10 @@ impl Scheduler {
         let observed = self.observed?;
         self.held_priority.take_if(|(_, until)| *until <= now);
         self.priorities_until.take_if(|until| *until <= now);
-        self.recheck_at = self.gathers_until().filter(|until| now < *until);
         self.finish_due(observed, |this, it| {
             it.is_dismissed || it.has_had_attempt(this.queue.cursor)
         });
-        let (is_waiting, claimed) = (self.recheck_at.is_some() || self.must_wait(), self.claimed());
+        let (is_waiting, claimed) = (self.must_wait(), self.claimed());
         let (command, is_partial) = if is_waiting { (None, true) } else { self.build(now, false) };
         // The messages that earlier commands have claimed may turn out to be left over.
         let is_dealt =
@@ -99,9 +96,8 @@ impl Scheduler {
             is_dealt || !is_waiting && (it.is_refill || !this.may_serve(it))
         });
         let may_be_awaited = self.held_priority.is_some() || !self.absent.is_empty();
-        if !is_waiting && may_be_awaited && self.leasable() > 0 {
-            self.recheck_at = Some(now + PRIORITY_GRACE);
-        }
+        let is_held = !is_waiting && may_be_awaited && self.leasable() > 0;
+        self.recheck_at = is_held.then(|| now + PRIORITY_GRACE);
         command
     }
 
@@ -137,13 +133,6 @@ impl Scheduler {
         let requests: usize = self.in_flight.iter().map(|command| command.requests.len()).sum();
         let is_futile = self.was_short && self.leasable() > 0;
         self.is_leasing() && (is_serial || is_futile || requests >= REQUESTS_MAX)
-    }
-
-    /// Returns until when credit is collected for the next command on a backlog.
-    fn gathers_until(&self) -> Option<Instant> {
-        let least = if self.queue.has_short_commits { SHORT_COMMIT } else { Duration::ZERO };
-        let interval = Router::command_interval(self.in_flight.len()).max(least);
-        Some(self.in_flight.back()?.submitted_at + interval).filter(|_| self.leasable() > 0)
     }
 
     fn may_serve(&self, receiver: &Receiver) -> bool {
@@ -232,7 +221,6 @@ impl Scheduler {
             needs_interleaving: interleaves && !queue.is_stored,
             version: queue.version,
             cursor: queue.cursor,
-            submitted_at: now,
         };
         self.advance_turns(&mut command.requests);
         (self.announced, self.is_unblocked) = (self.announced.saturating_sub(expected), false);
