@@ -2,7 +2,7 @@
 //!
 //! The caller proposes an idle partition's command itself, so that its commands for many partitions
 //! share a [request and a log entry](crate::batching). A task then handles the replies, and
-//! proposes the later calls when [`Router::next_command_at`](crate::Router::next_command_at) allows.
+//! proposes the later calls when [`Router::next_command_at`] allows.
 
 mod buffer;
 
@@ -20,9 +20,6 @@ pub use self::buffer::{BatchItem, Size};
 use crate::batch::BATCH_BYTES;
 use crate::{Claim, Error, Node, Options, PartitionLocation, Router};
 
-/// The most commands of one kind in flight to a partition. The router's limits do not count those
-/// that were refused while the oldest one waits for a move.
-pub const COMMANDS_MAX: usize = 64;
 /// Extra wait after a call's deadline, so that its command can still report a more specific error
 /// than a timeout.
 const RESULT_GRACE: Duration = Duration::from_millis(20);
@@ -84,9 +81,9 @@ impl<T: BatchedCall> Batcher<T> {
         self.lock().messages()
     }
 
-    /// Whether a partition has calls that are buffered or in flight.
-    pub fn is_busy(&self, partition: PartitionId) -> bool {
-        self.lock().is_busy(partition)
+    /// Returns the size of a partition's buffered calls; `None` if it has none in flight either.
+    pub fn buffered(&self, partition: PartitionId) -> Option<Size> {
+        self.lock().size(partition)
     }
 
     /// Takes as many of a partition's buffered calls as fit in one command.
@@ -136,7 +133,7 @@ pub struct Window<T: BatchedCall> {
     pub location: PartitionLocation,
     /// The commands, oldest first.
     pub in_flight: VecDeque<T::Command>,
-    /// The limit on `in_flight`, at most [`COMMANDS_MAX`].
+    /// The limit on `in_flight`. At first, only those of the router apply.
     pub limit: usize,
     /// Whether a command that is not full waits for an interval after the last one.
     pub is_spaced: bool,
@@ -147,7 +144,7 @@ pub struct Window<T: BatchedCall> {
 
 impl<T: BatchedCall> Window<T> {
     fn new(service: Arc<T::Service>, location: PartitionLocation) -> Self {
-        let (in_flight, limit, taken_at) = (VecDeque::new(), COMMANDS_MAX, Instant::now());
+        let (in_flight, limit, taken_at) = (VecDeque::new(), usize::MAX, Instant::now());
         Self { service, location, in_flight, limit, is_spaced: true, taken_at, has_ended: false }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_state::settings::Overrides;
+use kontiki_storage::memory::Device;
 
 use super::events_read::empty_node;
 use super::node::{TestNode, node, node_with, record};
@@ -201,4 +202,18 @@ async fn small_records_are_not_merged_beyond_the_limits_of_a_batch() {
         node.create("t", 1, Overrides { message_bytes_max, ..Overrides::default() }).await;
         produce_in_order(&node, std::iter::repeat_n((500, Compression::None), CALLS)).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_batches_of_small_records_do_not_wait_for_earlier_ones() {
+    let node = node().await;
+    node.create("t", 1, Overrides::default()).await;
+    let sync = Duration::from_millis(100);
+    node.disk.faults().set_sync_delay(Device::Rows, sync);
+    let before = node.metric("broker_produced_records_total");
+    let producing = produce_in_order(&node, std::iter::repeat_n((30_000, Compression::None), 801));
+    tokio::join!(producing, async {
+        tokio::time::sleep(sync / 10).await;
+        assert!(node.metric("broker_produced_records_total") - before >= 799);
+    });
 }

@@ -60,8 +60,9 @@ pub struct Log {
     node: Arc<Node>,
     topics: Arc<Topics>,
     batcher: Batcher<SmallWrite>,
-    /// Held from taking small writes until they are proposed, so that no other write overtakes them.
-    batch_order: Mutex<()>,
+    /// One of these is held from taking a partition's small writes until they are proposed, so that
+    /// no other write overtakes them.
+    batch_order: [Mutex<()>; 32],
     producer_ids: ProducerIds,
     filters: FilterCache,
     attachments: Attachments,
@@ -83,7 +84,7 @@ impl Log {
         let (metrics, options) = (Metrics::default(), &node.options.subscribe);
         Arc::new(Self {
             batcher: Batcher::new(node, usize::MAX),
-            batch_order: Mutex::default(),
+            batch_order: Default::default(),
             producer_ids: ProducerIds::default(),
             filters: FilterCache::new(options.filters_cached_max),
             attachments: Attachments::new(Duration::from_millis(options.attach_ms)),

@@ -142,8 +142,8 @@ impl<T: BatchItem> CallBuffer<T> {
         self.messages
     }
 
-    pub(super) fn is_busy(&self, partition: PartitionId) -> bool {
-        self.partitions.contains_key(&partition)
+    pub(super) fn size(&self, partition: PartitionId) -> Option<Size> {
+        self.partitions.get(&partition).map(|waiting| waiting.size)
     }
 
     /// Marks a partition as idle if it has no buffered call. Returns whether it did.

@@ -1,7 +1,10 @@
 //! Merges small unencoded writes to a partition into one batch, while an earlier one is in flight.
 //!
 //! Writes of idempotent and transactional producers are never merged, because each of their batches
-//! has its own sequence numbers. The node's memory limit for writes bounds those that wait.
+//! has its own sequence numbers.
+//!
+//! Memory: one batch per partition. A full one is proposed at once, so that an overloaded shard's
+//! backlog waits in the router, which drops the writes that expire.
 
 use std::sync::{Arc, MutexGuard};
 
@@ -55,7 +58,7 @@ impl BatchedCall for SmallWrite {
 
     fn propose(window: &mut Window<Self>) {
         let log = Arc::clone(&window.service);
-        let _order = log.lock_order();
+        let _order = log.lock_order(window.location);
         let writes = window.take();
         log.propose_small(window.location, writes, |append| window.in_flight.push_back(append));
     }
@@ -105,22 +108,27 @@ impl Log {
         let bytes = |Record { key, value, headers, .. }: &Record| {
             BatchBuilder::record_bytes_max(key.as_deref(), value.as_deref(), headers)
         };
-        let bytes = set.records.iter().map(bytes).sum();
+        let bytes: usize = set.records.iter().map(bytes).sum();
+        let max = SmallWrite::size_max(&self.node.options);
+        let is_full = |it: Size| it.messages >= max.messages || it.bytes + bytes > max.bytes;
+        if self.batcher.buffered(location.partition).is_some_and(is_full) {
+            self.flush(location);
+        }
         let ((result, response), claim) = (oneshot::channel(), Claim::default());
         let write = SmallWrite { topic, set, bytes, deadline, result, claim: claim.clone() };
-        assert!(Batcher::submit(self, location, write), "the buffer has no limit of its own");
+        let is_accepted = Batcher::submit(self, location, write);
+        assert!(is_accepted, "the buffer has no limit of its own");
         let (router, shard) = (self.node.router.clone(), location.shard);
         Ok(CoalescedWrite { response, claim, router, shard })
     }
 
     /// Proposes a partition's buffered writes, so that they precede the next write.
     pub(super) fn flush(&self, location: PartitionLocation) {
-        if !self.batcher.is_busy(location.partition) {
+        let Some(Size { messages: mut left, .. }) = self.batcher.buffered(location.partition)
+        else {
             return;
-        }
-        let _order = self.lock_order();
-        // Other clients may keep adding writes, which need not precede it.
-        let mut left = self.batcher.messages();
+        };
+        let _order = self.lock_order(location);
         while left > 0
             && let writes = self.batcher.take(location)
             && !writes.is_empty()
@@ -130,8 +138,10 @@ impl Log {
         }
     }
 
-    fn lock_order(&self) -> MutexGuard<'_, ()> {
-        self.batch_order.lock().expect("nothing panics under this lock")
+    fn lock_order(&self, location: PartitionLocation) -> MutexGuard<'_, ()> {
+        let stripe = location.partition.0 % self.batch_order.len() as u64;
+        let lock = &self.batch_order[usize::try_from(stripe).expect("it is an index")];
+        lock.lock().expect("nothing panics under this lock")
     }
 
     /// Proposes writes in as few batches as possible, and passes the task of each to `started`.

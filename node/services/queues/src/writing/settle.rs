@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kontiki_shards::batcher::{BatchedCall, Batcher, COMMANDS_MAX, Size, Window};
+use kontiki_shards::batcher::{BatchedCall, Batcher, Size, Window};
 use kontiki_shards::{Code, Error, Kind, Options, PartitionLocation, ProposeOptions};
 use kontiki_state::catalog::{Catalog, FeatureLevel};
 use kontiki_state::queue::{
@@ -280,7 +280,7 @@ impl BatchedCall for SettleCall {
         let deferred_until = calls.iter().map(|call| call.deferred_until).min().flatten();
         let queues = Arc::clone(&window.service);
         window.in_flight.push_back(settle_all(queues, window.location, calls, deferred_until));
-        window.limit = COMMANDS_MAX;
+        window.limit = usize::MAX;
         // Waiting behind a deferred command would save no entry.
         window.is_spaced =
             deferred_until.is_none() || window.in_flight.len() >= UNSPACED_COMMANDS_MAX;

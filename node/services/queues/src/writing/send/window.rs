@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use kontiki_shards::Options;
-use kontiki_shards::batcher::{BatchedCall, Batcher, COMMANDS_MAX, Size, Window};
+use kontiki_shards::batcher::{BatchedCall, Batcher, Size, Window};
 use kontiki_state::queue::Predecessor;
 use tokio::time::Instant;
 
@@ -22,6 +22,10 @@ use crate::state::Queues;
 use crate::writing::attempt::is_unknown;
 use crate::writing::calls::{SendCall, size_max};
 use crate::writing::writer::{PendingWrite, WriteReply};
+
+/// The router's limits do not count the commands that were refused while the oldest one waits for
+/// a move.
+const COMMANDS_MAX: usize = 64;
 
 pub(crate) struct SendCommand {
     write: PendingWrite,
@@ -62,10 +66,8 @@ impl BatchedCall for SendCall {
             // The calls will be stored separately, which must wait for the earlier commands.
             Err(_) => return put_back(window, calls),
         };
-        if write.sequence().is_none() {
-            // No command can name it as its predecessor.
-            window.limit = 1;
-        }
+        // A command without a sequence cannot be named as a predecessor.
+        window.limit = write.sequence().map_or(1, |_| window.limit.min(COMMANDS_MAX));
         window.in_flight.push_back(SendCommand { write, calls });
     }
 
@@ -79,7 +81,7 @@ impl BatchedCall for SendCall {
         }
         let written = queues.finish_write(location, write, reply, &calls).await.swap_remove(0);
         match &written {
-            Ok(_) => window.limit = COMMANDS_MAX.min(window.limit + 1),
+            Ok(_) => window.limit += 1,
             // The later commands may have been stored, so each needs its own reply.
             Err(error) if is_unknown(error) => window.limit = 1,
             Err(_) => withdraw_in_flight(window),
