@@ -326,6 +326,7 @@ impl<Q: QueueOperations> Consumer<Q> {
         if max == 0 {
             return None;
         }
+        self.attachment.set_credit(wanted);
         let Attachment { queue, id, priority, .. } = &*self.attachment;
         let receive = Receive {
             queue: queue.clone(),

@@ -350,6 +350,7 @@ impl TestNode {
                 is_standing: true,
                 ..Receive::default()
             };
+            consumer.set_credit(100);
             for message in self.session.receive(receive).await.expect("received") {
                 assert_eq!((message.body.len(), message.acquired), (bytes + times.len(), 1));
                 times.push(Instant::now());
@@ -419,6 +420,7 @@ fn short_lease_receive(consumer: &Arc<Attachment>, credit: u32) -> Receive {
 impl TestNode {
     /// Receives until a response has messages, and returns their number.
     async fn receive_short(&self, consumer: &Arc<Attachment>, credit: u32) -> usize {
+        consumer.set_credit(credit);
         loop {
             let received = self.session.receive(short_lease_receive(consumer, credit)).await;
             if let count @ 1.. = received.expect("received").len() {
@@ -448,6 +450,22 @@ async fn credit_that_is_added_during_a_receive_with_short_leases_keeps_its_prior
     let all = async { tokio::join!(node.receive_q(20, 5_000), receiving, sending).0 };
     let low = tokio::time::timeout(Duration::from_secs(2), Box::pin(all)).await;
     assert_eq!(low.expect("no lease has expired").expect("received").len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn credit_that_is_added_during_a_receive_with_short_leases_gets_an_equal_share() {
+    let node = node().await;
+    node.create_q(&[]).await;
+    let [one, other] = ["one", "other"].map(|id| Attachment::new("q", id, 0, false));
+    let sending = async {
+        sleep(Duration::from_secs(1)).await;
+        one.set_credit(100);
+        sleep(Duration::from_millis(1)).await;
+        node.send_q(vec![sized(1); 100]).await;
+    };
+    let [first, second] =
+        [node.receive_short(&one, 1), node.receive_short(&other, 100)].map(Box::pin);
+    assert_eq!(tokio::join!(first, second, sending), (50, 50, ()));
 }
 
 #[tokio::test(start_paused = true)]

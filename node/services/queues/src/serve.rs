@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult, deleted_error};
-use kontiki_shards::standing::DeliverySender;
 use kontiki_shards::wire::{
     Consumer, DeliveredMessage, Peek, QueueConsumers, QueueCounts, Receive, Response,
 };
@@ -41,6 +40,8 @@ use crate::state::Queues;
 const PEEKED_OFFSETS_MAX: u64 = 20_000;
 /// Maximum number of batches that one peek reads.
 const PEEKED_BATCHES: usize = 256;
+/// The messages that a receive may get if it delivers once. Their leases are short.
+const SINGLE_DELIVERY_MESSAGES: u32 = 256;
 /// The pause before a polling consumer is attached again.
 const REATTACH_BACKOFF: Duration = Duration::from_millis(10);
 /// The time beyond a round trip that a long poll's node has to respond, however short the leases.
@@ -290,14 +291,14 @@ async fn lease(
     Ok(leased.map_err(late)??.unwrap_or_else(|| pending.guard(Vec::new())))
 }
 
-/// Returns the destination of a standing receive that continues after a delivery.
-fn continuous_deliveries(receive: &Receive) -> Option<&DeliverySender> {
-    receive.deliveries.as_ref().filter(|_| receive.delivers_once != Some(true))
-}
-
 fn acquire(receive: &Receive) -> Acquire {
     let Receive { max, lease_ms, attempt, .. } = *receive;
-    let max = if continuous_deliveries(receive).is_some() { MESSAGES_MAX as u32 } else { max };
+    // The credit of a standing receive can grow beyond its first value.
+    let max = match (&receive.deliveries, receive.delivers_once) {
+        (None, _) => max,
+        (Some(_), Some(true)) => max.max(SINGLE_DELIVERY_MESSAGES),
+        (Some(_), _) => MESSAGES_MAX as u32,
+    };
     let (polls, is_sqs) = (receive.wait_ms == 0, receive.is_sqs == Some(true));
     let is_renewed = receive.is_renewed == Some(true);
     Acquire { max, lease_ms, attempt, polls, is_sqs, is_renewed, ..Acquire::default() }
@@ -310,9 +311,10 @@ async fn admit(
     receive: &Receive,
     until: Instant,
 ) -> Result<PendingReceive, Error> {
-    let kind = match (continuous_deliveries(receive).cloned(), receive.credit) {
+    let continuing = receive.deliveries.clone().filter(|_| receive.delivers_once != Some(true));
+    let kind = match (continuing, receive.credit) {
         (Some(mut deliveries), _) => ReceiveKind::Standing(deliveries.credit().limit),
-        (None, Some(credit)) => ReceiveKind::Credited(credit),
+        (None, Some(credit)) => ReceiveKind::Credited(credit.max(receive.max)),
         (None, None) if receive.evenly == Some(true) => ReceiveKind::Even,
         (None, None) => ReceiveKind::Greedy,
     };

@@ -103,7 +103,7 @@ impl Attachment {
         self.credit().cancel();
     }
 
-    /// Changes the credit of the pending [standing](crate::Receive::is_standing) receive. The
+    /// Sets the credit of the next or pending [standing](crate::Receive::is_standing) receive. The
     /// leader may already have used credit that this withdraws.
     pub fn set_credit(&self, credit: u32) {
         self.credit().set_credit(credit);

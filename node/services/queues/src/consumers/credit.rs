@@ -74,6 +74,11 @@ impl CreditState {
         }
     }
 
+    /// Forgets all but the credit, once the leader has detached the consumer.
+    pub(super) fn reset(&mut self) {
+        *self = Self { credit: self.credit, ..Self::default() };
+    }
+
     /// Whether the standing receive, if any, has this mode.
     pub(crate) fn is_compatible(&self, mode: StandingMode) -> bool {
         self.standing.as_ref().is_none_or(|it| it.mode == mode)

@@ -15,7 +15,6 @@ use tokio::time::Instant;
 
 use super::attachment::{Attachment, AttachmentState, CONFIRMED_FOR, Phase, random_key};
 use super::change::detach_all;
-use super::credit::CreditState;
 use super::errors::detached_error;
 use crate::consumers::millis;
 use crate::delivery::leased::Leased;
@@ -185,7 +184,7 @@ impl Queues {
             let (location, was_in_memory) = (state.location, state.was_in_memory);
             *state = AttachmentState { location, was_in_memory, ..Default::default() };
             drop(state);
-            *consumer.credit() = CreditState::default();
+            consumer.credit().reset();
         }
         result
     }

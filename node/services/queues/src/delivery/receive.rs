@@ -70,8 +70,8 @@ pub struct Receive {
     /// [`QueueSettings::allows_read_ahead`]: crate::QueueSettings::allows_read_ahead
     pub read_ahead: u32,
     /// Whether the connected consumer's `credit` stands after the response, so that the leader can
-    /// deliver before the next receive. The response may then have up to `credit` messages, and
-    /// [`Attachment::set_credit`] changes the credit while the receive is pending.
+    /// deliver before the next receive. The response may then have up to `credit` messages. Call
+    /// [`Attachment::set_credit`] before the receive, and for each change while it is pending.
     pub is_standing: bool,
     /// Whether to return an error, instead of no messages, when the queue has reached its limit of
     /// leased messages (`in_flight_max`).
@@ -223,7 +223,6 @@ impl Queues {
         if !consumer.credit().is_compatible(mode) {
             consumer.discard_unseen();
         }
-        consumer.set_credit(request.credit.unwrap_or(max));
         let lease = |attachment, is_stored: bool| async move {
             let request = wire::Receive { attachment, ..request };
             // Only a stored consumer can have the leases returned that it has not seen.

@@ -157,7 +157,7 @@ impl QueueConsumer {
     async fn receive(
         &mut self,
         sink: &mut FeedSink,
-        Demand { credit, read_ahead, .. }: Demand,
+        Demand { mut credit, read_ahead, .. }: Demand,
     ) -> Option<Result<Vec<Message>, Error>> {
         sink.demand.has_changed().ok()?;
         if credit == 0 && read_ahead == 0 {
@@ -171,6 +171,7 @@ impl QueueConsumer {
             async move { host.session().receive(Receive { read_ahead, ..receive }).await };
         let pending = self.pending_receive.insert(receive.boxed());
         loop {
+            self.attachment.set_credit(u32::try_from(credit).unwrap_or(u32::MAX));
             tokio::select! {
                 biased;
                 received = &mut *pending => {
@@ -179,8 +180,7 @@ impl QueueConsumer {
                 }
                 changed = sink.demand.changed() => changed.ok()?,
             }
-            let credit = sink.demand.borrow().credit;
-            self.attachment.set_credit(u32::try_from(credit).unwrap_or(u32::MAX));
+            credit = sink.demand.borrow().credit;
         }
     }
 

@@ -105,7 +105,7 @@ impl Receiver {
     pub(super) fn new(id: u64, params: ReceiveParams, turn: u64) -> Self {
         let limit = match params.kind {
             ReceiveKind::Greedy | ReceiveKind::Even => params.wanted.max.into(),
-            ReceiveKind::Credited(credit) => credit.max(params.wanted.max).into(),
+            ReceiveKind::Credited(credit) => credit.into(),
             ReceiveKind::Standing(limit) => limit,
         };
         Self {
