@@ -81,8 +81,8 @@ impl<T: BatchedCall> Batcher<T> {
         self.lock().messages()
     }
 
-    /// Returns the size of a partition's buffered calls; `None` if it has none in flight either.
-    pub fn buffered(&self, partition: PartitionId) -> Option<Size> {
+    /// Returns the size of a partition's buffered calls.
+    pub fn buffered(&self, partition: PartitionId) -> Size {
         self.lock().size(partition)
     }
 

@@ -142,8 +142,8 @@ impl<T: BatchItem> CallBuffer<T> {
         self.messages
     }
 
-    pub(super) fn size(&self, partition: PartitionId) -> Option<Size> {
-        self.partitions.get(&partition).map(|waiting| waiting.size)
+    pub(super) fn size(&self, partition: PartitionId) -> Size {
+        self.partitions.get(&partition).map(|waiting| waiting.size).unwrap_or_default()
     }
 
     /// Marks a partition as idle if it has no buffered call. Returns whether it did.

@@ -110,8 +110,8 @@ impl Log {
         };
         let bytes: usize = set.records.iter().map(bytes).sum();
         let max = SmallWrite::size_max(&self.node.options);
-        let is_full = |it: Size| it.messages >= max.messages || it.bytes + bytes > max.bytes;
-        if self.batcher.buffered(location.partition).is_some_and(is_full) {
+        let buffered = self.batcher.buffered(location.partition);
+        if buffered.messages >= max.messages || buffered.bytes + bytes > max.bytes {
             self.flush(location);
         }
         let ((result, response), claim) = (oneshot::channel(), Claim::default());
@@ -124,11 +124,9 @@ impl Log {
 
     /// Proposes a partition's buffered writes, so that they precede the next write.
     pub(super) fn flush(&self, location: PartitionLocation) {
-        let Some(Size { messages: mut left, .. }) = self.batcher.buffered(location.partition)
-        else {
-            return;
-        };
+        // Even if none is buffered, another flush may have taken writes that it has not proposed.
         let _order = self.lock_order(location);
+        let mut left = self.batcher.buffered(location.partition).messages;
         while left > 0
             && let writes = self.batcher.take(location)
             && !writes.is_empty()

@@ -70,8 +70,9 @@ pub struct Receive {
     /// [`QueueSettings::allows_read_ahead`]: crate::QueueSettings::allows_read_ahead
     pub read_ahead: u32,
     /// Whether the connected consumer's `credit` stands after the response, so that the leader can
-    /// deliver before the next receive. The response may then have up to `credit` messages. Call
-    /// [`Attachment::set_credit`] before the receive, and for each change while it is pending.
+    /// deliver before the next receive, unless that could cost an attempt. The response may have up
+    /// to `credit` messages. Call [`Attachment::set_credit`] before the receive, and for each
+    /// change while it is pending.
     pub is_standing: bool,
     /// Whether to return an error, instead of no messages, when the queue has reached its limit of
     /// leased messages (`in_flight_max`).
