@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use kontiki_state::catalog::{Catalog, NodeState};
+use kontiki_state::catalog::{NodeState, Placement};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -110,16 +110,18 @@ impl fmt::Display for QuorumShortfall {
 }
 
 /// Returns the shards that lack a quorum without the `unreachable` nodes and the `halted` replicas.
-fn shortfall(
-    catalog: &Catalog,
+fn shortfall<'a>(
+    placements: impl Iterator<Item = &'a Placement>,
     unreachable: &BTreeSet<NodeId>,
     halted: &Halted,
 ) -> Vec<QuorumShortfall> {
     if unreachable.is_empty() && halted.is_empty() {
         return Vec::new();
     }
-    let bootstrapped = catalog.placements().filter(|placement| placement.initialized);
-    bootstrapped
+    // A new shard can halt before its leader has recorded that it is initialized.
+    let has_halted = |of: &Placement| halted.iter().any(|(shard, _)| *shard == of.shard);
+    placements
+        .filter(|of| of.initialized || has_halted(of))
         .filter_map(|of| QuorumShortfall::of(of.shard, &of.voters, unreachable, halted))
         .collect()
 }
@@ -140,7 +142,7 @@ impl Router {
             let nodes = nodes.map(|node| node.spec.node);
             let unreachable: BTreeSet<NodeId> =
                 nodes.filter(|node| !self.0.raft.reachable(*node)).collect();
-            shortfall(catalog, &unreachable, &halted)
+            shortfall(catalog.placements(), &unreachable, &halted)
         });
         if lacking.is_empty() && !quorums.any.load(Ordering::Relaxed) {
             return;
@@ -285,6 +287,8 @@ impl Router {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_state::catalog::PlacementVersion;
+
     use super::*;
     use crate::error::Code;
 
@@ -309,6 +313,28 @@ mod tests {
         let halted = Error::no_quorum(&with_halted(&[1, 2, 3], &[], &[1, 2]).expect("no quorum"));
         assert_eq!(halted.code, Code::SHARD_HALTED);
         assert!(halted.detail.starts_with("shard 3 has halted on node 1 and node 2"), "{halted}");
+    }
+
+    #[test]
+    fn a_shard_that_is_not_recorded_as_initialized_lacks_a_quorum_only_if_it_has_halted() {
+        let nodes = [1, 2, 3].map(NodeId);
+        let new = Placement {
+            shard: ShardId(3),
+            version: PlacementVersion(1),
+            initialized: false,
+            voters: nodes.map(|node| ReplicaId::new(node, 1)).into(),
+            target: None,
+            lost: Vec::new(),
+            incarnations: BTreeMap::new(),
+            superseded: None,
+            order: None,
+            reason: None,
+            pinned: None,
+        };
+        assert_eq!(super::shortfall([&new].into_iter(), &nodes.into(), &Halted::new()), []);
+        let halted = new.voters.iter().map(|voter| (new.shard, *voter)).collect();
+        let found = super::shortfall([&new].into_iter(), &BTreeSet::new(), &halted);
+        assert!(matches!(&found[..], [only] if only.is_halted()), "{found:?}");
     }
 
     #[test]
