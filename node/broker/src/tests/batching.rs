@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::Device;
+use tokio::time::{Instant, sleep};
 
 use super::events_read::empty_node;
 use super::node::{TestNode, node, node_with, record};
@@ -166,16 +167,18 @@ async fn later_commands_do_not_overtake_the_rest_of_a_rejected_batch() {
     assert_eq!(Vec::from_iter(received.into_iter().map(|it| it.body)), Vec::from_iter(expected));
 }
 
+fn write(bytes: usize, compression: Compression) -> produce::Request {
+    let set = RecordSet { records: vec![record(&vec![7; bytes])], compression, producer: None };
+    let partitions =
+        vec![PartitionRecords { topic: "t".into(), partition: 0, data: Data::Records(set) }];
+    let (acks, timeout, routing) = (Acks::Quorum, Duration::from_secs(10), Routing::Forward);
+    produce::Request { acks, timeout, routing, partitions }
+}
+
 /// Writes one record of each size and codec to the topic `t` without waiting, and expects them to
 /// be stored in this order.
 async fn produce_in_order(node: &TestNode, writes: impl Iterator<Item = (usize, Compression)>) {
-    let start = |(bytes, compression)| {
-        let set = RecordSet { records: vec![record(&vec![7; bytes])], compression, producer: None };
-        let partitions =
-            vec![PartitionRecords { topic: "t".into(), partition: 0, data: Data::Records(set) }];
-        let (acks, timeout, routing) = (Acks::Quorum, Duration::from_secs(10), Routing::Forward);
-        node.session.produce(produce::Request { acks, timeout, routing, partitions }).unwrap()
-    };
+    let start = |(bytes, compression)| node.session.produce(write(bytes, compression)).unwrap();
     let started: Vec<_> = writes.map(start).collect();
     for (offset, mut results) in (0..).zip(join_all(started).await) {
         assert_eq!(results.remove(0).expect("stored").base_offset, Some(offset));
@@ -213,7 +216,47 @@ async fn full_batches_of_small_records_do_not_wait_for_earlier_ones() {
     let before = node.metric("broker_produced_records_total");
     let producing = produce_in_order(&node, std::iter::repeat_n((30_000, Compression::None), 801));
     tokio::join!(producing, async {
-        tokio::time::sleep(sync / 10).await;
+        sleep(sync / 10).await;
         assert!(node.metric("broker_produced_records_total") - before >= 799);
     });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_write_does_not_overtake_small_ones_that_another_client_flushes() {
+    let node = &node().await;
+    node.create("t", 1, Overrides::default()).await;
+    let client = || {
+        let session = node.session.clone();
+        tokio::spawn(async move {
+            for _ in 0..200 {
+                let sizes = [20_000, 20_000, 20_000, 40_000].into_iter();
+                let writes = sizes.map(|bytes| session.produce(write(bytes, Compression::Lz4)));
+                let results = join_all(writes.map(Result::unwrap)).await.into_iter().flatten();
+                let offsets = Vec::from_iter(results.map(|it| it.expect("stored").base_offset));
+                assert!(offsets.is_sorted(), "{offsets:?}");
+            }
+        })
+    };
+    for finished in join_all([client(), client(), client()]).await {
+        finished.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_settlement_does_not_wait_behind_many_deferred_ones() {
+    let (node, count) = (&node().await, 100);
+    node.queue_with(&[]).await;
+    join_all((0..count).map(|number| node.send_numbered(numbered(number)))).await;
+    let receive = Receive { queue: "q".to_owned(), max: 100, ..Receive::default() };
+    let received = node.session.receive(receive).await.expect("receive succeeds");
+    let (start, interval) = (Instant::now(), Duration::from_millis(30));
+    let settlements = (1..).zip(received).map(|(number, message)| async move {
+        sleep(interval * number).await;
+        let settle = Settle { receipt: message.receipt, action: Action::Acknowledge, cause: None };
+        let deferred_until = (number < 100).then_some(start + interval * 150);
+        let settled = node.broker.services.queues.settle("q", vec![settle], deferred_until).await;
+        settled.unwrap().remove(0).unwrap();
+    });
+    assert_eq!(join_all(settlements).await.len(), count);
+    assert!(start.elapsed() < interval * 102, "{:?}", start.elapsed());
 }

@@ -469,6 +469,18 @@ async fn credit_that_is_added_during_a_receive_with_short_leases_gets_an_equal_s
 }
 
 #[tokio::test(start_paused = true)]
+async fn credit_that_is_added_while_a_receive_backs_off_is_used() {
+    let node = node().await;
+    node.create_q(&[]).await;
+    node.send_q(vec![sized(1); 10]).await;
+    let consumer = Attachment::new("q", "c", 0, false);
+    consumer.set_credit(1);
+    let delayed = node.session.receive(short_lease_receive(&consumer, 1));
+    consumer.set_credit(5);
+    assert_eq!(delayed.await.expect("received").len(), 5);
+}
+
+#[tokio::test(start_paused = true)]
 async fn short_leases_are_granted_only_while_their_consumer_receives() {
     let node = node().await;
     node.create_q(&[]).await;
