@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kontiki_storage::id::ReplicaId;
-use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::impls::EmptyNode;
@@ -65,8 +64,7 @@ impl Shard {
     /// Whether this replica leads, and its quorum is at most late. This is no lease.
     pub(crate) fn keeps_leading(&self) -> bool {
         let role = self.role();
-        let acked = self.0.raft.metrics().borrow_watched().last_quorum_acked;
-        let silence = acked.map(|at| at.elapsed()).or_else(|| self.term_age());
+        let silence = self.quorum_silence().or_else(|| self.term_age());
         role.leads
             && !self.0.progress.is_lease_revoked(role.term)
             && silence.is_some_and(|silence| silence < self.0.links.load.patience())

@@ -33,6 +33,12 @@ impl Shard {
         self.quorum_contact() != QuorumContact::Lost
     }
 
+    /// Returns the age of the last request that a quorum has answered; `None` on a follower.
+    #[must_use]
+    pub fn quorum_silence(&self) -> Option<Duration> {
+        self.0.raft.metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed())
+    }
+
     pub(super) fn quorum_contact(&self) -> QuorumContact {
         if !self.role().leads {
             return QuorumContact::Lost;

@@ -5,6 +5,7 @@
 
 mod cut_links;
 mod expiry;
+mod lost_quorum;
 mod setup;
 
 use std::time::Duration;

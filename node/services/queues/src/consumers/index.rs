@@ -15,6 +15,9 @@ use tokio::time::Instant;
 /// consumers are detached. Rounds are counted instead of time, so that a leader that was paused
 /// does not blame the other nodes.
 pub const SILENT_ROUNDS_MAX: u32 = 12;
+/// After this many silent rounds in which a quorum responded, a gateway has missed a heartbeat for
+/// which the leader's own links are not to blame.
+const ABSENT_ROUNDS: u32 = 5;
 /// The number of rounds between attempts to delete a closed queue. The request that closed it makes
 /// the first attempt.
 const DELETION_ROUNDS: u32 = 12;
@@ -29,6 +32,8 @@ struct Gateway {
     consumers: BTreeMap<ConsumerRef, u64>,
     rounds: u64,
     silent_rounds: u32,
+    /// Those of the silent rounds in which a quorum responded to the leader.
+    confirmed_rounds: u32,
     heard_at: Option<Instant>,
 }
 
@@ -40,6 +45,10 @@ impl Gateway {
     fn count_rounds(&mut self, rounds: u32) {
         self.rounds += u64::from(rounds);
         self.silent_rounds = self.silent_rounds.saturating_add(rounds);
+    }
+
+    fn is_absent(&self) -> bool {
+        self.confirmed_rounds >= ABSENT_ROUNDS
     }
 
     /// Returns the consumers that have timed out.
@@ -80,6 +89,8 @@ pub struct ShardConsumers {
     polling: BTreeMap<ConsumerRef, Option<(Instant, Instant)>>,
     /// The closed queues, and the number of rounds since they were closed.
     closed: BTreeMap<PartitionId, u32>,
+    /// The term in which the timers were last restarted.
+    term: u64,
 }
 
 impl ShardConsumers {
@@ -153,7 +164,8 @@ impl ShardConsumers {
     pub fn heartbeat(&mut self, gateway: u64) -> bool {
         let Some(gateway) = self.gateways.get_mut(&gateway) else { return true };
         if !gateway.is_expired() {
-            (gateway.silent_rounds, gateway.heard_at) = (0, Some(Instant::now()));
+            (gateway.silent_rounds, gateway.confirmed_rounds) = (0, 0);
+            gateway.heard_at = Some(Instant::now());
         }
         !gateway.is_expired()
     }
@@ -173,10 +185,12 @@ impl ShardConsumers {
         self.gateways.get(&gateway).into_iter().flat_map(|it| it.consumers.keys().copied())
     }
 
-    /// Restarts all timers, because consumers could not have reached this replica.
-    pub fn restart_timers(&mut self) {
-        for gateway in self.gateways.values_mut() {
-            gateway.silent_rounds = 0;
+    /// Restarts the timers when this replica begins to lead with a quorum, because consumers could
+    /// not have reached it. Those of gateways that were already absent in this term keep running.
+    pub fn restart_timers(&mut self, term: u64) {
+        let is_new_term = std::mem::replace(&mut self.term, term) != term;
+        for gateway in self.gateways.values_mut().filter(|it| is_new_term || !it.is_absent()) {
+            (gateway.silent_rounds, gateway.confirmed_rounds) = (0, 0);
             if mutant::is(Mutant::QueueConsumersForgotten) {
                 gateway.count_rounds(SILENT_ROUNDS_MAX);
             }
@@ -196,11 +210,17 @@ impl ShardConsumers {
         self.closed.entry(queue).and_modify(|rounds| *rounds = DELETION_ROUNDS - 1);
     }
 
-    /// Counts one round of the leader's liveness checks.
-    pub fn round(&mut self, now: Instant) -> Round {
+    /// Counts a round without a quorum, in which the silence of other gateways says nothing.
+    pub fn count_absent_gateways(&mut self) {
+        self.gateways.values_mut().filter(|it| it.is_absent()).for_each(|it| it.count_rounds(1));
+    }
+
+    /// Counts one round of the leader's liveness checks. It `is_confirmed` if a quorum responded.
+    pub fn round(&mut self, now: Instant, is_confirmed: bool) -> Round {
         let mut round = Round::default();
         for gateway in self.gateways.values_mut() {
             gateway.count_rounds(1);
+            gateway.confirmed_rounds = gateway.confirmed_rounds.saturating_add(is_confirmed.into());
             round.lost.extend(gateway.lost());
         }
         for (&(queue, key), timer) in &mut self.polling {

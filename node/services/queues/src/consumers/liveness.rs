@@ -16,7 +16,9 @@ use tokio::time::Instant;
 
 use super::attachment::CONFIRMED_FOR;
 use super::change::detach_all;
-use crate::consumers::{ConsumerRef, RECONNECT_MIN, Round, SILENT_ROUNDS_MAX, millis};
+use crate::consumers::{
+    ConsumerRef, RECONNECT_MIN, Round, SILENT_ROUNDS_MAX, ShardConsumers, millis,
+};
 use crate::limits::PROPOSALS_MAX;
 use crate::state::Queues;
 
@@ -50,16 +52,17 @@ pub(crate) async fn run(queues: &Arc<Queues>) {
         let mut before = std::mem::take(&mut led);
         for leader in queues.node.led_shards() {
             let (shard, term, now) = (leader.id(), leader.role().term, Instant::now());
-            // Without a quorum, the silence of other nodes says nothing about them.
             if queues.node.router.shortfall(shard).is_some() {
+                queues.index.with(shard, ShardConsumers::count_absent_gateways);
                 continue;
             }
             let known = before.remove(&shard).filter(|known| known.term == term);
+            let is_confirmed = leader.quorum_silence().is_some_and(|it| it < ROUND_INTERVAL);
             let mut round = queues.index.with(shard, |all| {
                 if known.is_none() {
-                    all.restart_timers();
+                    all.restart_timers(term);
                 }
-                all.round(now)
+                all.round(now, is_confirmed)
             });
             let leadership = led.entry(shard).or_insert(known.unwrap_or(Leadership {
                 term,
