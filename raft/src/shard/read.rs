@@ -33,7 +33,7 @@ impl Shard {
         self.quorum_contact() != QuorumContact::Lost
     }
 
-    /// Returns the age of the last request that a quorum has answered; `None` on a follower.
+    /// Returns the age of the last request that a quorum has answered in this leader's term.
     #[must_use]
     pub fn quorum_silence(&self) -> Option<Duration> {
         self.0.raft.metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed())

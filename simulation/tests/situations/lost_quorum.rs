@@ -63,7 +63,7 @@ fn the_timeout_of_a_node_that_failed_earlier_keeps_running() {
         it.wait_ms(outage_ms);
         it.cluster.start(3);
         wait_for_quorum(&mut it, true);
-        it.wait_ms(1_000);
+        it.wait_ms(1_500);
         expect_consumers(&mut it, 0);
         assert_eq!(it.leader_status(DATA).unwrap().term, term);
     }

@@ -15,9 +15,12 @@ use tokio::time::Instant;
 /// consumers are detached. Rounds are counted instead of time, so that a leader that was paused
 /// does not blame the other nodes.
 pub const SILENT_ROUNDS_MAX: u32 = 12;
-/// After this many silent rounds in which a quorum responded, a gateway has missed a heartbeat for
-/// which the leader's own links are not to blame.
+/// After this many silent rounds in which a quorum responded, a gateway is absent: it has missed a
+/// heartbeat although the leader was not isolated.
 const ABSENT_ROUNDS: u32 = 5;
+/// The last rounds of a timeout count only with a quorum, so that a node that returns with it can
+/// still send a heartbeat.
+const FINAL_ROUNDS: u32 = 4;
 /// The number of rounds between attempts to delete a closed queue. The request that closed it makes
 /// the first attempt.
 const DELETION_ROUNDS: u32 = 12;
@@ -32,7 +35,7 @@ struct Gateway {
     consumers: BTreeMap<ConsumerRef, u64>,
     rounds: u64,
     silent_rounds: u32,
-    /// Those of the silent rounds in which a quorum responded to the leader.
+    /// The number of silent rounds in which a quorum responded to the leader.
     confirmed_rounds: u32,
     heard_at: Option<Instant>,
 }
@@ -210,12 +213,16 @@ impl ShardConsumers {
         self.closed.entry(queue).and_modify(|rounds| *rounds = DELETION_ROUNDS - 1);
     }
 
-    /// Counts a round without a quorum, in which the silence of other gateways says nothing.
+    /// Counts a round without a quorum, but only for gateways that were already absent.
     pub fn count_absent_gateways(&mut self) {
-        self.gateways.values_mut().filter(|it| it.is_absent()).for_each(|it| it.count_rounds(1));
+        for gateway in self.gateways.values_mut() {
+            if gateway.is_absent() && gateway.silent_rounds < SILENT_ROUNDS_MAX - FINAL_ROUNDS {
+                gateway.count_rounds(1);
+            }
+        }
     }
 
-    /// Counts one round of the leader's liveness checks. It `is_confirmed` if a quorum responded.
+    /// Counts one round of the leader's liveness checks. `is_confirmed`: a quorum has responded.
     pub fn round(&mut self, now: Instant, is_confirmed: bool) -> Round {
         let mut round = Round::default();
         for gateway in self.gateways.values_mut() {
@@ -264,5 +271,24 @@ mod tests {
         assert_eq!(gateway.lost().collect::<Vec<_>>(), [resident]);
         gateway.count_rounds(SILENT_ROUNDS_MAX - 1);
         assert_eq!(gateway.lost().collect::<Vec<_>>(), [resident, moved]);
+    }
+
+    #[test]
+    fn a_lost_quorum_restarts_a_timeout_unless_the_gateway_was_absent_in_the_same_term() {
+        for (silent_rounds, term, expected) in [
+            (ABSENT_ROUNDS - 1, 1, SILENT_ROUNDS_MAX),
+            (ABSENT_ROUNDS, 1, FINAL_ROUNDS),
+            (SILENT_ROUNDS_MAX - 1, 1, 1),
+            (ABSENT_ROUNDS, 2, SILENT_ROUNDS_MAX),
+        ] {
+            let (mut all, now) = (ShardConsumers::default(), Instant::now());
+            all.gateways.entry(7).or_default().add((PartitionId(1), 1));
+            all.restart_timers(1);
+            (0..silent_rounds).for_each(|_| drop(all.round(now, true)));
+            (0..100).for_each(|_| all.count_absent_gateways());
+            all.restart_timers(term);
+            let left = (1..100).find(|_| !all.round(now, true).lost.is_empty());
+            assert_eq!(left, Some(expected), "{silent_rounds} rounds, term {term}");
+        }
     }
 }
