@@ -1,4 +1,4 @@
-//! Lets the commands that a task submits together share a request and a log entry.
+//! Lets the commands that a task submits together share a network write and a log entry.
 //!
 //! The first command wakes the task that sends or proposes it. On another thread, that task would
 //! start before the second command exists. Within a batch, such wake-ups wait for its end. A task

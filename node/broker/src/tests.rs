@@ -83,6 +83,7 @@ mod schemas;
 mod shares;
 mod sqs_amqp;
 mod stale_catalog;
+mod standing;
 mod subscribing;
 mod traces;
 mod tracking;

@@ -1,7 +1,7 @@
 //! Merges the sends, settlements or small records that wait for a partition into one command.
 //!
 //! The caller proposes an idle partition's command itself, so that its commands for many partitions
-//! share a [request and a log entry](crate::batching). A task then handles the replies, and
+//! share a [network write and a log entry](crate::batching). A task then handles the replies, and
 //! proposes the later calls when [`Router::next_command_at`] allows.
 
 mod buffer;

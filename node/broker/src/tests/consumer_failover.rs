@@ -19,7 +19,7 @@ const LONG_LEASES: (&str, &str) = ("lease_ms", "3600000");
 const NONE: [&str; 0] = [];
 
 /// Repeats a call until `is_final` accepts its result.
-async fn retry_until<T>(
+pub(super) async fn retry_until<T>(
     call: impl AsyncFn() -> Result<T, Error>,
     is_final: impl Fn(&Result<T, Error>) -> bool,
 ) -> Result<T, Error> {
@@ -82,7 +82,7 @@ impl TestNode {
 }
 
 /// Returns a cluster with the queue `q`, its leader, and the two other nodes.
-async fn cluster_with(settings: &[(&str, &str)]) -> (TestCluster, [u32; 3]) {
+pub(super) async fn cluster_with(settings: &[(&str, &str)]) -> (TestCluster, [u32; 3]) {
     let cluster = three_nodes(Options::default()).await;
     cluster.nodes[&1].declare("q", settings).await;
     for node in cluster.nodes.values() {

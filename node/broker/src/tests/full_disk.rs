@@ -7,6 +7,7 @@ use kontiki_storage::memory::{Device, Disk};
 
 use super::node::{BEGIN_MS, TestNode, eventually, node, node_with_raft, record, records};
 use super::transactions::pipeline::keyed;
+use crate::queues::{Action, NewMessage, Send, Settle};
 use crate::{Code, testing};
 
 impl TestNode {
@@ -35,6 +36,26 @@ async fn a_full_disk_rejects_writes_but_serves_reads() {
     node.fill_disk(false);
     eventually("the warning clears", || node.broker.warning().is_none()).await;
     node.produce("t", 0, vec![record(b"after")]).await.expect("write succeeds");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_acknowledgement_passes_although_a_send_in_its_entry_is_rejected() {
+    let node = node().await;
+    node.declare("q", &[]).await;
+    node.send_text("q", "first").await;
+    let receipt = node.receive("q", 1, 0).await.remove(0).receipt;
+    node.disk.faults().set_full(Device::Payloads, true);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let (messages, timeout) = (vec![NewMessage::default()], Duration::from_secs(5));
+    let settle = Settle { receipt, action: Action::Acknowledge, cause: None };
+    let (sent, settled) = tokio::join!(
+        node.session.send(Send { queue: "q".to_owned(), messages, timeout }),
+        node.session.settle("q", vec![settle])
+    );
+    assert_eq!(sent.unwrap_err().code, Code::DISK_FULL);
+    settled.unwrap().remove(0).expect("acknowledged");
+    let queue = node.describe("q").await;
+    assert_eq!((queue.available, queue.leased), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]

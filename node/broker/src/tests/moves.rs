@@ -235,6 +235,33 @@ async fn a_queue_keeps_its_leases_and_a_long_poll_continues() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sends_that_wait_for_a_move_do_not_delay_the_other_queues_of_their_shard() {
+    let node = Box::pin(node()).await;
+    let core = node.broker.node();
+    let shard_of = |name| core.catalog.locate(name, 0).unwrap().shard;
+    for name in ["q", "a", "b"] {
+        node.create_queue(name, &[]).await;
+    }
+    let other = ["a", "b"].into_iter().find(|name| shard_of(name) == shard_of("q")).unwrap();
+    let moved = Move::begin(&node, "q").await;
+    // The source refuses writes until the catalog has committed the move.
+    let pause = core.raft.hold(ShardId::CATALOG, Instant::now() + LONG).unwrap();
+    sleep(Duration::from_millis(100)).await;
+    let started = Instant::now();
+    let send = async |name| {
+        join_all((0..100).map(|_| node.send(name, vec![NewMessage::default()]))).await;
+        started.elapsed()
+    };
+    let (moving, staying, ()) = tokio::join!(send("q"), send(other), async {
+        sleep(Duration::from_millis(200)).await;
+        drop(pause);
+    });
+    assert!(moving >= Duration::from_millis(200), "{moving:?}");
+    assert!(staying < Duration::from_millis(10), "{staying:?}");
+    assert_eq!(moved.outcome().await, MoveOutcome::Committed);
+}
+
+#[tokio::test(start_paused = true)]
 async fn changes_of_records_and_settings_during_the_copy_reach_the_target() {
     let node = slow_node().await;
     let mut written = fill(&node, 40).await;

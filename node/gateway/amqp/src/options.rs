@@ -25,8 +25,7 @@ pub struct Options {
     /// stops reading from the connection. Also the maximum size of a transaction. 1 MiB ..= 1 GiB;
     /// default 32 MiB.
     pub unconfirmed_bytes_max: usize,
-    /// Has no effect: publishes are batched only while earlier ones are being stored. 0 ..= 100;
-    /// default 5.
+    /// Has no effect: publishes do not wait in the gateway. 0 ..= 100; default 5.
     pub linger_ms: u64,
     /// For a fast consumer of a deep backlog, the node leases in advance the messages that the
     /// consumer will process in this time plus two commits; 0: disabled. 0 ..= 50; default 10.
