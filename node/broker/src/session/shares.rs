@@ -171,14 +171,21 @@ impl Session {
         let call = call.ensure(
             self.caller.admit().and_then(|()| self.client().may(right, Kind::Group, group)),
         )?;
-        if offsets.is_empty() && !self.services.feeds.has_shares(group) {
-            return call.finish_all(Ok(Vec::new()));
+        let locate = |topic: &str, partition| {
+            self.client().may(Right::Read, Kind::Topic, topic)?;
+            self.services.node.catalog.locate(topic, partition)
+        };
+        // As in Kafka, a request without a usable topic creates no group.
+        let errors = offsets.iter().map(|it| locate(&it.topic, 0).err().map(Err));
+        if let Some(errors) = errors.collect::<Option<Vec<_>>>()
+            && !self.services.feeds.has_shares(group)
+        {
+            return call.finish_all(Ok(errors));
         }
         let call = call.ensure(self.services.groups.ensure_share(group).await.map(drop))?;
         let call = call.ensure(self.check_empty(group, Routing::Forward).await)?;
         let reset = async |Offset { topic, partition, offset, .. }| {
-            self.client().may(Right::Read, Kind::Topic, &topic)?;
-            let topic = self.services.node.catalog.locate(&topic, partition)?.topic;
+            let topic = locate(&topic, partition)?.topic;
             self.services
                 .feeds
                 .reset_share(group, TopicPartition { topic, partition }, offset)

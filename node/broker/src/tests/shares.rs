@@ -22,7 +22,7 @@ use crate::groups::coordinator::TopicPartition;
 use crate::queues::{Receive, Redrive};
 use crate::records::DeleteTarget;
 use crate::testing::eventually;
-use crate::{Error, Kind, Routing, Session};
+use crate::{Code, Error, Kind, Routing, Session};
 
 const GROUP: &str = "workers";
 
@@ -183,6 +183,15 @@ async fn a_partition_that_was_added_before_a_reset_is_read_from_its_start() {
     node.session.reset_offsets(GROUP, vec![offset(0, 0)]).await.unwrap().remove(0).unwrap();
     let member = Member { at: TopicPartition { partition: 1, ..member.at }, ..member };
     assert_eq!(member.fetch(9).await.unwrap(), [(0, 1)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_in_an_unknown_topic_creates_no_group() {
+    let node = node().await;
+    let results = node.session.reset_share_offsets(GROUP, vec![offset(0, 0)]).await.unwrap();
+    assert_eq!(results[0].as_ref().unwrap_err().kind, Kind::NotFound);
+    let deleted = node.session.delete_share_offsets(GROUP, &[]).await;
+    assert_eq!(deleted.unwrap_err().code, Code::UNKNOWN_GROUP);
 }
 
 /// Creates `orders` with `records` records in each partition. Returns a member, and its fetch.
