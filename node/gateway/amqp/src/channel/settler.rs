@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_broker::batching::{batch, batched};
 use kontiki_broker::queues::{Action, MESSAGES_MAX, Settle};
 use kontiki_broker::{Code, Kind};
 use tokio::time::{Instant, sleep};
@@ -173,9 +174,8 @@ impl Settler {
 
     /// Has all settlements stored without a further delay, because the client waits for them.
     pub(super) fn flush(&mut self) {
-        for queue in std::mem::take(&mut self.deferring) {
-            self.conn.host().session().flush_settlements(&queue);
-        }
+        let queues = std::mem::take(&mut self.deferring);
+        batch(|| queues.iter().for_each(|it| self.conn.host().session().flush_settlements(it)));
         self.is_urgent |= !self.buffered.is_empty();
         self.start();
     }
@@ -206,7 +206,8 @@ impl Settler {
 
     /// Waits for one in-flight request to complete. Cancel safe.
     pub(super) async fn complete_next(&mut self) {
-        let Some((chunk, succeeded)) = self.calls.next().await else {
+        // New requests are submitted by their first poll, so those for one shard share an entry.
+        let Some((chunk, succeeded)) = batched(self.calls.next()).await else {
             return std::future::pending().await;
         };
         self.in_flight -= chunk.len();
