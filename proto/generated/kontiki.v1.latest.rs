@@ -2120,6 +2120,24 @@ pub struct StreamingReceiveRequest {
     /// Converts or decodes the returned values. Set it only in the stream's first message.
     #[prost(message, optional, tag = "7")]
     pub conversion: ::core::option::Option<crate::v1::Conversion>,
+    /// Takes back this much credit, or all that is left, before `credit` is added. The server confirms
+    /// it with `withdrawn_credit`; until then, messages for the earlier credit can still arrive. Nodes
+    /// before 0.3.0 ignore this field, and send no confirmation.
+    #[prost(uint32, tag = "8")]
+    pub withdraw_credit: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StreamingReceiveResponse {
+    /// At most 256 messages with a total of 1 MiB, or a single message of any size.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<crate::v1::IncomingMessage>,
+    /// Results of settlements, at most 1,000, in request order.
+    #[prost(message, repeated, tag = "2")]
+    pub results: ::prost::alloc::vec::Vec<crate::v1::settle_response::Result>,
+    /// Set once for each request with `withdraw_credit`, in request order: the credit that was taken
+    /// back. It is less than requested if earlier responses have used the rest.
+    #[prost(uint32, optional, tag = "3")]
+    pub withdrawn_credit: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeekRequest {
@@ -2296,7 +2314,7 @@ pub mod queue_server {
         /// Server streaming response type for the StreamingReceive method.
         type StreamingReceiveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<
-                    crate::v1::StreamingReceiveResponse,
+                    super::StreamingReceiveResponse,
                     tonic::Status,
                 >,
             >
@@ -2653,7 +2671,7 @@ pub mod queue_server {
                         T: Queue,
                     > tonic::server::StreamingService<super::StreamingReceiveRequest>
                     for StreamingReceiveSvc<T> {
-                        type Response = crate::v1::StreamingReceiveResponse;
+                        type Response = super::StreamingReceiveResponse;
                         type ResponseStream = T::StreamingReceiveStream;
                         type Future = BoxFuture<
                             tonic::Response<Self::ResponseStream>,

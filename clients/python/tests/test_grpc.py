@@ -230,6 +230,27 @@ def test_a_stream_continues_after_units_have_settled_its_messages(channel, clien
     requests.put(None)
 
 
+def test_a_stream_that_withdraws_its_credit_leaves_the_messages_to_others(channel, name):
+    queues, requests = queue_pb2_grpc.QueueStub(channel), queue.Queue()
+    queues.CreateQueue(queue_pb2.CreateQueueRequest(queue=name, settings={"lease_ms": "3600000"}))
+    bodies = [str(number).encode() for number in range(500)]
+    queues.Send(queue_pb2.SendRequest(queue=name, messages=[{"body": it} for it in bodies]))
+    requests.put(queue_pb2.StreamingReceiveRequest(queue=name, credit=400))
+    requests.put(queue_pb2.StreamingReceiveRequest(withdraw_credit=1_000))
+    got, stream = [], queues.StreamingReceive(iter(requests.get, None), timeout=60)
+    while not (response := next(stream)).HasField("withdrawn_credit"):
+        got += response.messages
+    assert len(got) + response.withdrawn_credit == 400
+    receive = queue_pb2.ReceiveRequest(queue=name, max_messages=500, wait_ms=20_000)
+    while len(got) < len(bodies):
+        messages = queues.Receive(receive).messages
+        assert messages
+        got += messages
+    assert sorted((it.body, it.deliveries) for it in got) == [(it, 1) for it in sorted(bodies)]
+    requests.put(None)
+    assert not list(stream)
+
+
 def test_the_first_message_of_a_join_can_commit_and_leave(channel, client, name):
     client.create_topic(name, partitions=1)
     produce(channel, {"topic": name, "records": {"records": [{}]}})

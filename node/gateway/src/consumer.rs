@@ -14,8 +14,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
-use futures_util::{FutureExt as _, future};
-use kontiki_broker::accounting;
+use futures_util::{FutureExt as _, TryFutureExt as _, future};
 use kontiki_broker::queues::{
     Action, Attachment, Departure, MESSAGES_MAX, Message, Receive, Settle, SettlementResult,
 };
@@ -151,6 +150,9 @@ pub struct Consumer<Q: QueueOperations = Session> {
     /// The receipt of each unsettled message, and when its lease expires, in milliseconds since the
     /// Unix epoch.
     unsettled: BTreeMap<String, i64>,
+    /// The receipts of messages that were leased for credit that the client has since withdrawn.
+    /// They are returned before the next receive, whose messages would otherwise overtake them.
+    excess: Vec<String>,
     /// Number of consecutive receives with an unknown outcome.
     lost_receives: u32,
     /// Whether a receive was throttled since the last successful one.
@@ -175,6 +177,7 @@ impl<Q: QueueOperations> Consumer<Q> {
             lease_ms,
             credit: 0,
             unsettled: BTreeMap::new(),
+            excess: Vec::new(),
             lost_receives: 0,
             throttled: false,
             receiving: None,
@@ -202,6 +205,21 @@ impl<Q: QueueOperations> Consumer<Q> {
             self.attachment.set_credit(all.min(self.capacity()));
         }
         Ok(())
+    }
+
+    /// Takes back at most `amount` of the credit, and returns how much that was. Later events have
+    /// no messages beyond the remaining credit.
+    pub fn withdraw_credit(&mut self, amount: u32) -> u32 {
+        let withdrawn = amount.min(self.credit);
+        self.credit -= withdrawn;
+        if withdrawn > 0 {
+            // Leases for that credit may be waiting on this node, or be on their way to it. The
+            // next receive or heartbeat returns them.
+            self.attachment.discard_unseen();
+            self.attachment.set_credit(self.credit.min(self.capacity()));
+            self.next_tick = Instant::now();
+        }
+        withdrawn
     }
 
     /// Whether the consumer may receive another message.
@@ -244,13 +262,15 @@ impl<Q: QueueOperations> Consumer<Q> {
     /// node.
     pub async fn next(&mut self, can_deliver: bool) -> Result<ConsumerEvent, Error> {
         loop {
-            if self.receiving.is_none() && can_deliver {
-                self.receiving = self.receive();
+            if self.receiving.is_none() {
+                let request =
+                    self.return_excess().or_else(|| can_deliver.then(|| self.receive())?);
+                self.receiving = request.map(|request| self.with_backoff(request));
             }
             self.check_leases();
             // No heartbeat timer is needed while a receive request is in flight, because that
             // request counts as a heartbeat.
-            let needs_tick = self.receiving.is_none() || self.capacity() < RECEIVE_MESSAGES_MAX;
+            let needs_tick = !self.is_receiving() || self.capacity() < RECEIVE_MESSAGES_MAX;
             tokio::select! {
                 Some(done) = self.settling.next(), if !self.settling.is_empty() => {
                     return Ok(ConsumerEvent::Settled(self.on_settled(done)));
@@ -258,7 +278,7 @@ impl<Q: QueueOperations> Consumer<Q> {
                 received = await_optional(&mut self.receiving) => {
                     self.receiving = None;
                     let now = Instant::now();
-                    if !needs_tick && self.next_tick <= now {
+                    if !needs_tick && self.next_tick <= now && self.has_credit() {
                         let interval = self.queues.heartbeat_interval(&self.attachment.queue);
                         self.next_tick = now + interval;
                     }
@@ -282,7 +302,7 @@ impl<Q: QueueOperations> Consumer<Q> {
     /// messages whose leases have expired.
     fn tick(&mut self) {
         self.next_tick = Instant::now() + self.queues.heartbeat_interval(&self.attachment.queue);
-        if self.receiving.is_none() && self.pending_heartbeat.is_none() {
+        if !self.is_receiving() && self.pending_heartbeat.is_none() {
             self.pending_heartbeat = Some(self.queues.heartbeat(&self.attachment));
         }
         // If the consumer is close to its limit of unsettled messages, make room by forgetting
@@ -340,11 +360,26 @@ impl<Q: QueueOperations> Consumer<Q> {
             attachment: Some(Arc::clone(&self.attachment)),
             ..Receive::default()
         };
-        let receiving = self.queues.receive(receive);
+        Some(self.queues.receive(receive))
+    }
+
+    /// Starts returning the excess, if there is any. The request is retried like a receive.
+    fn return_excess(&self) -> Option<ReceiveFuture> {
+        (!self.excess.is_empty()).then(|| {
+            let returned = self.release(&self.excess, Action::Return);
+            returned.map_ok(|_| Vec::new()).boxed()
+        })
+    }
+
+    fn with_backoff(&self, request: ReceiveFuture) -> ReceiveFuture {
         if self.lost_receives == 0 && !self.throttled {
-            return Some(receiving);
+            return request;
         }
-        Some(tokio::time::sleep(RECEIVE_BACKOFF).then(|()| receiving).boxed())
+        tokio::time::sleep(RECEIVE_BACKOFF).then(|()| request).boxed()
+    }
+
+    fn is_receiving(&self) -> bool {
+        self.receiving.is_some() && self.excess.is_empty()
     }
 
     fn capacity(&self) -> u32 {
@@ -356,10 +391,14 @@ impl<Q: QueueOperations> Consumer<Q> {
         received: Result<Vec<Message>, Error>,
     ) -> Result<Option<Vec<Message>>, Error> {
         let error = match received {
-            Ok(messages) => {
+            Ok(mut messages) => {
                 (self.lost_receives, self.throttled) = (0, false);
-                let count = u32::try_from(messages.len()).unwrap_or(u32::MAX);
-                self.credit = accounting::subtract(self.credit, count);
+                let count = u32::try_from(messages.len()).unwrap_or(u32::MAX).min(self.credit);
+                self.credit -= count;
+                self.excess = messages.drain(count as usize..).map(|it| it.receipt).collect();
+                if !self.excess.is_empty() {
+                    self.attachment.discard_unseen();
+                }
                 let receipt = |message: &Message| (message.receipt.clone(), message.lease_until_ms);
                 self.unsettled.extend(messages.iter().map(receipt));
                 return Ok(Some(messages).filter(|messages| !messages.is_empty()));
@@ -416,6 +455,12 @@ impl<Q: QueueOperations> Consumer<Q> {
         // The detach would otherwise overtake acknowledgements.
         while self.drain_settlement().await.is_some() {}
         self.pending_heartbeat = None;
+        // The detach treats all leases alike, and the excess must not use up attempts.
+        let has_excess = match self.return_excess() {
+            Some(returned) => returned.await.is_err(),
+            None => false,
+        };
+        let failed = failed && !has_excess;
         if !self.attachment.is_stored() {
             // Its detach releases nothing, so a standby consumer would overtake these messages.
             self.release_unsettled(failed).await;
@@ -436,18 +481,20 @@ impl<Q: QueueOperations> Consumer<Q> {
     }
 
     async fn release_unsettled(&mut self, failed: bool) {
+        let receipts = Vec::from_iter(std::mem::take(&mut self.unsettled).into_keys());
         let action =
             if failed { Action::Release { delay_ms: None, failed } } else { Action::Return };
-        let settle = |receipt| Settle { receipt, action, cause: None };
-        let unsettled: Vec<Settle> =
-            std::mem::take(&mut self.unsettled).into_keys().map(settle).collect();
-        for batch in unsettled.chunks(MESSAGES_MAX) {
-            let done = self.queues.release_held(&self.attachment.queue, batch.to_vec()).await;
-            if let Err(error) = done {
+        for batch in receipts.chunks(MESSAGES_MAX) {
+            if let Err(error) = self.release(batch, action).await {
                 tracing::debug!(%error, "failed to release messages; they become available when \
                      their leases expire");
             }
         }
+    }
+
+    fn release(&self, receipts: &[String], action: Action) -> SettleFuture {
+        let settle = |receipt: &String| Settle { receipt: receipt.clone(), action, cause: None };
+        self.queues.release_held(&self.attachment.queue, receipts.iter().map(settle).collect())
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use kontiki_client::{Error, v1};
+use kontiki_proto::latest::{self, StreamingReceiveRequest, StreamingReceiveResponse};
 use rand::Rng as _;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -79,7 +80,7 @@ pub(super) async fn send(mut context: Context) {
 /// Receives messages until the client is stopped.
 ///
 /// # Errors
-/// Fails if a node returns settlement results out of order.
+/// Fails if a node returns settlement results out of order, or exceeds the credit.
 pub(super) async fn run(mut context: Context) -> Result<(), String> {
     while !context.stopped() {
         if context.rng.random_bool(0.3) {
@@ -168,10 +169,12 @@ async fn receive_streaming(context: &mut Context, node: u32) -> Result<(), Strin
 
 /// An open receive stream.
 struct Session {
-    requests: mpsc::Sender<v1::StreamingReceiveRequest>,
-    responses: Streaming<v1::StreamingReceiveResponse>,
+    requests: mpsc::Sender<StreamingReceiveRequest>,
+    responses: Streaming<StreamingReceiveResponse>,
     /// Number of messages that the node may still deliver.
     credit: u32,
+    /// The withdrawn credit. The node may hold leases for it, which the client never sees.
+    withdrawn: u32,
     /// Received messages that are not yet acked, released or rejected, each with the receipt needed
     /// to do so.
     unsettled: Vec<(Delivery, String)>,
@@ -213,27 +216,40 @@ impl Session {
     async fn open_at(context: &Context, node: u32, credit: u32) -> Result<Self, Error> {
         let channel = context.direct.channel(node).await?;
         let (requests, received) = mpsc::channel(REQUESTS_MAX);
-        let first = v1::StreamingReceiveRequest {
+        let first = StreamingReceiveRequest {
             queue: BULKY.to_owned(),
             lease_ms: LEASE_MS,
             credit,
-            ..v1::StreamingReceiveRequest::default()
+            ..StreamingReceiveRequest::default()
         };
         requests.try_send(first).expect("the channel is empty");
-        let mut client = QueueClient::new(channel);
+        let mut client = latest::queue_client::QueueClient::new(channel);
         let opened = client.streaming_receive(ReceiverStream::new(received));
         let opened = timeout(REQUEST_TIMEOUT, opened).await;
         let timed_out = |_| failure(v1::ErrorKind::Unknown, "request timed out");
         let responses =
             opened.map_err(timed_out)?.map_err(|status| direct::error(&status))?.into_inner();
         let (unsettled, pending) = (Vec::new(), VecDeque::new());
-        Ok(Self { requests, responses, credit, unsettled, pending, has_failed: false })
+        Ok(Self {
+            requests,
+            responses,
+            credit,
+            withdrawn: 0,
+            unsettled,
+            pending,
+            has_failed: false,
+        })
+    }
+
+    /// Returns the most leases that the node may hold without having delivered them.
+    fn leases_max(&self) -> u32 {
+        self.credit + self.withdrawn
     }
 
     /// Processes the next response, if one arrives within `wait`. Returns whether the stream is
     /// still open.
     async fn next(&mut self, context: &Context, wait: Duration) -> Result<bool, String> {
-        let op = context.invoke(receive_call(self.credit));
+        let op = context.invoke(receive_call(self.leases_max()));
         let nothing = || Outcome::Ok(OpResponse::Received(Vec::new()));
         let response = match timeout(wait, self.responses.message()).await {
             Err(_) => {
@@ -250,14 +266,18 @@ impl Session {
                 // The broker sends messages only while the client has credit. So if credit remains,
                 // messages may have been leased and lost in transit.
                 let unseen = Outcome::Unknown(direct::error(&status).to_string());
-                context.complete(op, if self.credit > 0 { unseen } else { nothing() });
+                context.complete(op, if self.leases_max() > 0 { unseen } else { nothing() });
                 return Ok(false);
             }
         };
-        let v1::StreamingReceiveResponse { messages, results } = response;
+        let StreamingReceiveResponse { messages, results, withdrawn_credit } = response;
         let deliveries: Vec<Delivery> = messages.iter().map(delivery).collect();
         let count = u32::try_from(deliveries.len()).unwrap_or(u32::MAX);
-        self.credit = self.credit.saturating_sub(count);
+        let (withdrawn, credit) = (withdrawn_credit.unwrap_or(0), self.credit);
+        self.credit = credit.checked_sub(count + withdrawn).ok_or_else(|| {
+            format!("{count} messages and a withdrawal of {withdrawn} exceed the credit {credit}")
+        })?;
+        self.withdrawn += withdrawn;
         let receipts = messages.into_iter().map(|message| message.receipt);
         self.unsettled.extend(deliveries.iter().cloned().zip(receipts));
         context.complete(op, Outcome::Ok(OpResponse::Received(deliveries)));
@@ -294,14 +314,20 @@ impl Session {
         Ok(())
     }
 
-    /// Randomly grants more credit, and settles some of the unsettled messages.
+    /// Randomly grants or withdraws credit, and settles some of the unsettled messages.
     async fn grant_and_settle(&mut self, context: &mut Context) {
         if context.rng.random_bool(0.5) && self.credit < CREDIT_MAX {
             let more = context.rng.random_range(1..12);
-            let request = v1::StreamingReceiveRequest { credit: more, ..Default::default() };
+            let request = StreamingReceiveRequest { credit: more, ..Default::default() };
             if self.requests.try_send(request).is_ok() {
                 self.credit += more;
             }
+        }
+        if context.rng.random_bool(0.1) {
+            let withdraw_credit = context.rng.random_range(1..20);
+            // The credit counts until the node confirms, so a lost request changes nothing.
+            let request = StreamingReceiveRequest { withdraw_credit, ..Default::default() };
+            drop(self.requests.try_send(request));
         }
         let mut settlements = Vec::new();
         let mut batch = Vec::new();
@@ -326,7 +352,7 @@ impl Session {
         if settlements.is_empty() {
             return;
         }
-        let request = v1::StreamingReceiveRequest { settlements, ..Default::default() };
+        let request = StreamingReceiveRequest { settlements, ..Default::default() };
         if self.requests.try_send(request).is_ok() {
             self.pending.extend(batch);
             return;
@@ -361,8 +387,8 @@ impl Session {
                 break;
             }
         }
-        if self.credit > 0 {
-            let op = context.invoke(receive_call(self.credit));
+        if self.leases_max() > 0 {
+            let op = context.invoke(receive_call(self.leases_max()));
             context.complete(op, Outcome::Unknown("the stream was dropped".to_owned()));
         }
         self.record_end(context);

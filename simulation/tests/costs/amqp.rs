@@ -72,13 +72,33 @@ impl Consumer {
 
     /// Declares a queue that is bound to `amq.direct`, and consumes it through a node.
     pub async fn of(node: u32, queue: &str, prefetch_count: u16) -> Self {
+        Self::of_all(node, &[queue.to_owned()], prefetch_count).await
+    }
+
+    /// Like [`Self::of`], for several queues on one channel.
+    pub async fn of_all(node: u32, queues: &[String], prefetch_count: u16) -> Self {
         let mut channel = Box::pin(open(node)).await;
-        channel.declare(queue).await.unwrap();
         let qos = basic::Qos { prefetch_count, global: false };
         channel.call(AMQPClass::Basic(Basic::Qos(qos))).await.unwrap();
-        let consume = basic::Consume { queue: queue.into(), ..Default::default() };
-        channel.call(AMQPClass::Basic(Basic::Consume(consume))).await.unwrap();
+        for queue in queues {
+            channel.declare(queue).await.unwrap();
+            let consume = basic::Consume { queue: queue.as_str().into(), ..Default::default() };
+            channel.call(AMQPClass::Basic(Basic::Consume(consume))).await.unwrap();
+        }
         Self(channel)
+    }
+
+    /// Takes deliveries without acknowledging them.
+    pub async fn hold(&mut self, count: usize) {
+        for _ in 0..count {
+            self.next_delivery().await;
+        }
+    }
+
+    /// Rejects all held messages with one method.
+    pub async fn reject_all(&mut self) {
+        let nack = basic::Nack { delivery_tag: 0, multiple: true, requeue: false };
+        self.0.send(AMQPClass::Basic(Basic::Nack(nack))).await.unwrap();
     }
 
     /// Returns the time that a method takes, which waits for the earlier acknowledgements.
@@ -93,16 +113,21 @@ impl Consumer {
     pub async fn receive(&mut self, count: usize) -> Vec<Instant> {
         let mut times = Vec::new();
         for _ in 0..count {
-            let method = self.0.method(TIMEOUT).await.unwrap();
-            let AMQPClass::Basic(Basic::Deliver(deliver)) = method else {
-                panic!("expected a delivery, got {method:?}");
-            };
-            assert!(!deliver.redelivered);
-            self.0.content().await.unwrap();
+            let ack = basic::Ack { delivery_tag: self.next_delivery().await, multiple: false };
             times.push(Instant::now());
-            let ack = basic::Ack { delivery_tag: deliver.delivery_tag, multiple: false };
             self.0.send(AMQPClass::Basic(Basic::Ack(ack))).await.unwrap();
         }
         times
+    }
+
+    /// Returns the tag of the next delivery.
+    async fn next_delivery(&mut self) -> u64 {
+        let method = self.0.method(TIMEOUT).await.unwrap();
+        let AMQPClass::Basic(Basic::Deliver(deliver)) = method else {
+            panic!("expected a delivery, got {method:?}");
+        };
+        assert!(!deliver.redelivered);
+        self.0.content().await.unwrap();
+        deliver.delivery_tag
     }
 }

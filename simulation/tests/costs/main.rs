@@ -14,7 +14,9 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use kontiki_proto::latest;
 use kontiki_simulation::workload::AMQP_QUEUE;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
+use tokio_stream::wrappers::ReceiverStream;
 
 use self::amqp::{Consumer, Publisher};
 use self::kafka::Producer;
@@ -120,6 +122,56 @@ fn a_fan_out_takes_two_entries_per_shard() {
             expect(&format!("entries of a publish to 30 queues on n{node}"), each, 4.0..=10.0);
         }
     });
+}
+
+#[test]
+fn rejects_for_several_queues_take_one_entry() {
+    for node in [LEADER, FOLLOWER] {
+        measure(Delay::None, 1, async move {
+            let queues = Vec::from_iter((0..12).map(|number| format!("copy-{number}")));
+            let mut consumer = Consumer::of_all(node, &queues, 50).await;
+            let mut publisher = Publisher::connect(node).await;
+            publisher.channel.publish("amq.direct", b"message").await.unwrap();
+            consumer.hold(queues.len()).await;
+            sleep(Duration::from_secs(1)).await;
+            let before = entries();
+            consumer.reject_all().await;
+            sleep(Duration::from_millis(100)).await;
+            let count = (entries() - before) as f64;
+            expect(&format!("entries of a reject for 12 queues on n{node}"), count, 1.0..=1.0);
+        });
+    }
+}
+
+#[test]
+fn the_leader_leases_nothing_for_withdrawn_credit() {
+    for node in [LEADER, FOLLOWER] {
+        measure(Delay::None, 1, async move {
+            let (mut publisher, mut other) =
+                (Publisher::connect(LEADER).await, Consumer::connect(1).await);
+            let (requests, outgoing) = mpsc::channel(1);
+            let empty = latest::StreamingReceiveRequest::default;
+            let (queue, credit, priority) = (AMQP_QUEUE.to_owned(), 100, 1);
+            let first = latest::StreamingReceiveRequest { queue, credit, priority, ..empty() };
+            requests.send(first).await.unwrap();
+            let mut client = latest::queue_client::QueueClient::new(setup::channel(node).await);
+            let stream = client.streaming_receive(ReceiverStream::new(outgoing)).await;
+            let mut stream = stream.unwrap().into_inner();
+            sleep(Duration::from_secs(1)).await;
+            let load = Load { count: 1, bytes: 100, interval_ms: 0 };
+            publisher.write(load).await;
+            assert_eq!(stream.message().await.unwrap().unwrap().messages.len(), 1);
+
+            let withdraw = latest::StreamingReceiveRequest { withdraw_credit: 100, ..empty() };
+            requests.send(withdraw).await.unwrap();
+            assert_eq!(stream.message().await.unwrap().unwrap().withdrawn_credit, Some(99));
+            sleep(Duration::from_millis(20)).await;
+            let before = entries();
+            join(publisher.write(load), other.hold(1)).await;
+            let count = (entries() - before) as f64;
+            expect(&format!("entries after a withdrawal on n{node}"), count, 1.0..=1.0);
+        });
+    }
 }
 
 #[test]

@@ -18,6 +18,7 @@ use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
+use tonic::transport::Channel;
 
 /// Both delays are long, because each message also takes up to one step of 1 ms.
 pub const ROUND_TRIP: Duration = Duration::from_millis(100);
@@ -145,6 +146,13 @@ fn connector() -> Connector {
 
 pub fn client() -> Client {
     workload::client(&[format!("{}:{CLIENT_PORT}", host(LEADER))], connector())
+}
+
+pub async fn channel(node: u32) -> Channel {
+    workload::DirectClient::new(connector(), 3)
+        .call(node, async |channel| Ok(tonic::Response::new(channel)))
+        .await
+        .unwrap()
 }
 
 pub async fn connect(node: u32, port: u16) -> TracedStream {

@@ -7,6 +7,7 @@ mod cut_links;
 mod expiry;
 mod lost_quorum;
 mod setup;
+mod withdrawn_credit;
 
 use std::time::Duration;
 

@@ -1137,6 +1137,7 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
     CONSUMER_FIELD_NUMBER: builtins.int
     PRIORITY_FIELD_NUMBER: builtins.int
     CONVERSION_FIELD_NUMBER: builtins.int
+    WITHDRAW_CREDIT_FIELD_NUMBER: builtins.int
     queue: builtins.str
     """Queue name. Set in the first message of the stream only."""
     lease_ms: builtins.int
@@ -1153,6 +1154,11 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
     """
     priority: builtins.int
     """First message only: the consumer priority, as in `ReceiveRequest`."""
+    withdraw_credit: builtins.int
+    """Takes back this much credit, or all that is left, before `credit` is added. The server confirms
+    it with `withdrawn_credit`; until then, messages for the earlier credit can still arrive. Nodes
+    before 0.3.0 ignore this field, and send no confirmation.
+    """
     @property
     def settlements(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Settlement]:
         """Messages of this stream to settle. Every settlement gets a result; an invalid one does not end
@@ -1173,9 +1179,10 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
         consumer: builtins.str = ...,
         priority: builtins.int = ...,
         conversion: kontiki.v1.log_pb2.Conversion | None = ...,
+        withdraw_credit: builtins.int = ...,
     ) -> None: ...
     def HasField(self, field_name: typing.Literal["conversion", b"conversion"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["consumer", b"consumer", "conversion", b"conversion", "credit", b"credit", "lease_ms", b"lease_ms", "priority", b"priority", "queue", b"queue", "settlements", b"settlements"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["consumer", b"consumer", "conversion", b"conversion", "credit", b"credit", "lease_ms", b"lease_ms", "priority", b"priority", "queue", b"queue", "settlements", b"settlements", "withdraw_credit", b"withdraw_credit"]) -> None: ...
 
 global___StreamingReceiveRequest = StreamingReceiveRequest
 
@@ -1185,6 +1192,11 @@ class StreamingReceiveResponse(google.protobuf.message.Message):
 
     MESSAGES_FIELD_NUMBER: builtins.int
     RESULTS_FIELD_NUMBER: builtins.int
+    WITHDRAWN_CREDIT_FIELD_NUMBER: builtins.int
+    withdrawn_credit: builtins.int
+    """Set once for each request with `withdraw_credit`, in request order: the credit that was taken
+    back. It is less than requested if earlier responses have used the rest.
+    """
     @property
     def messages(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___IncomingMessage]:
         """At most 256 messages with a total of 1 MiB, or a single message of any size."""
@@ -1198,8 +1210,11 @@ class StreamingReceiveResponse(google.protobuf.message.Message):
         *,
         messages: collections.abc.Iterable[global___IncomingMessage] | None = ...,
         results: collections.abc.Iterable[global___SettleResponse.Result] | None = ...,
+        withdrawn_credit: builtins.int | None = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["messages", b"messages", "results", b"results"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_withdrawn_credit", b"_withdrawn_credit", "withdrawn_credit", b"withdrawn_credit"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_withdrawn_credit", b"_withdrawn_credit", "messages", b"messages", "results", b"results", "withdrawn_credit", b"withdrawn_credit"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing.Literal["_withdrawn_credit", b"_withdrawn_credit"]) -> typing.Literal["withdrawn_credit"] | None: ...
 
 global___StreamingReceiveResponse = StreamingReceiveResponse
 

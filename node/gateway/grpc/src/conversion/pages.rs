@@ -85,7 +85,7 @@ impl Page for v1::ReceiveResponse {
 impl Page for v1::StreamingReceiveResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
         let messages = converter.fit(&mut self.messages, 1).await?;
-        Ok((!messages.is_empty()).then_some(Self { messages, results: Vec::new() }))
+        Ok((!messages.is_empty()).then_some(Self { messages, ..Self::default() }))
     }
 }
 

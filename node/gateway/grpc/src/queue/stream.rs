@@ -32,7 +32,8 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const RESPONSES_MAX: usize = 4;
 
 type Request = v1::StreamingReceiveRequest;
-type ResponseSender = mpsc::Sender<Result<v1::StreamingReceiveResponse, Status>>;
+type Response = v1::StreamingReceiveResponse;
+type ResponseSender = mpsc::Sender<Result<Response, Status>>;
 /// Returns the client address of a node.
 type AddressLookup = Box<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
 
@@ -41,7 +42,7 @@ pub(super) fn serve(
     service: Service,
     requests: Requests<Request>,
     failure: impl Future<Output = Error> + Send + 'static,
-) -> ReceiverStream<Result<v1::StreamingReceiveResponse, Status>> {
+) -> ReceiverStream<Result<Response, Status>> {
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
     tokio::spawn(async move {
         let session = service.session.clone();
@@ -119,12 +120,12 @@ impl ReceiveStream {
         let attachment = Attachment::new(&first.queue, id, first.priority, false);
         let consumer =
             consumer.insert(Consumer::new(queues, attachment, parse_lease(first.lease_ms)?));
-        handle_request(consumer, Request { conversion: None, ..first })?;
+        self.handle_request(consumer, Request { conversion: None, ..first }).await?;
         loop {
             let is_drained = self.responses.capacity() == RESPONSES_MAX;
             tokio::select! {
                 request = requests.next(), if consumer.may_settle() => match request {
-                    Some(Ok(request)) => handle_request(consumer, request)?,
+                    Some(Ok(request)) => self.handle_request(consumer, request).await?,
                     Some(Err(_)) | None => break,
                 },
                 event = consumer.next(is_drained) => {
@@ -148,6 +149,26 @@ impl ReceiveStream {
         Ok(())
     }
 
+    /// Applies the credit and the settlements of a request.
+    async fn handle_request<Q: QueueOperations>(
+        &self,
+        consumer: &mut Consumer<Q>,
+        request: Request,
+    ) -> Result<(), Error> {
+        if request.conversion.is_some() {
+            return Err(Error::invalid("conversion", "set", "no value after the first message"));
+        }
+        let withdrawn_credit = (request.withdraw_credit > 0)
+            .then(|| consumer.withdraw_credit(request.withdraw_credit));
+        consumer.add_credit(request.credit)?;
+        let settlements = request.settlements.into_iter().map(settlement_from_wire);
+        consumer.settle(settlements.collect::<Result<_, Error>>()?);
+        if withdrawn_credit.is_some() {
+            self.send(Response { withdrawn_credit, ..Response::default() }).await;
+        }
+        Ok(())
+    }
+
     /// Waits until the connection has taken all buffered responses.
     async fn drained(&self) {
         // If the client has disconnected, wait forever: the caller detects that and ends the
@@ -165,7 +186,8 @@ impl ReceiveStream {
             let message = message_to_wire(message, skew_ms);
             let more = message.encoded_len();
             if !messages.is_empty() && bytes + more > RESPONSE_BYTES_MAX {
-                if !self.send_response(std::mem::take(&mut messages), Vec::new()).await {
+                let messages = std::mem::take(&mut messages);
+                if !self.send(Response { messages, ..Response::default() }).await {
                     return false;
                 }
                 bytes = 0;
@@ -173,7 +195,7 @@ impl ReceiveStream {
             bytes += more;
             messages.push(message);
         }
-        messages.is_empty() || self.send_response(messages, Vec::new()).await
+        messages.is_empty() || self.send(Response { messages, ..Response::default() }).await
     }
 
     /// Sends settlement results to the client. Returns whether it is still connected.
@@ -182,32 +204,14 @@ impl ReceiveStream {
         let result = |(receipt, outcome)| {
             settle_result(receipt, outcome, skew_ms, |error| error::to_wire(error, &self.addresses))
         };
-        self.send_response(Vec::new(), outcomes.into_iter().map(result).collect()).await
+        let results = outcomes.into_iter().map(result).collect();
+        self.send(Response { results, ..Response::default() }).await
     }
 
     /// Sends one response. Returns whether the client is still connected.
-    async fn send_response(
-        &self,
-        messages: Vec<v1::IncomingMessage>,
-        results: Vec<v1::settle_response::Result>,
-    ) -> bool {
-        let response = v1::StreamingReceiveResponse { messages, results };
+    async fn send(&self, response: Response) -> bool {
         self.responses.send(Ok(response)).await.is_ok()
     }
-}
-
-/// Applies the credit and the settlements of a request.
-fn handle_request<Q: QueueOperations>(
-    consumer: &mut Consumer<Q>,
-    request: Request,
-) -> Result<(), Error> {
-    if request.conversion.is_some() {
-        return Err(Error::invalid("conversion", "set", "no value after the first message"));
-    }
-    consumer.add_credit(request.credit)?;
-    let settlements = request.settlements.into_iter().map(settlement_from_wire);
-    consumer.settle(settlements.collect::<Result<_, Error>>()?);
-    Ok(())
 }
 
 /// Validates a settlement and converts it for the broker.

@@ -169,6 +169,12 @@ impl Fixture {
         self.send_request(v1::StreamingReceiveRequest { settlements, ..Default::default() }).await;
     }
 
+    /// Withdraws and then adds credit, and returns the confirmed amount.
+    async fn withdraw(&mut self, withdraw_credit: u32, credit: u32) -> Option<u32> {
+        self.send_request(Request { withdraw_credit, credit, ..Default::default() }).await;
+        self.next().await.withdrawn_credit
+    }
+
     async fn next(&mut self) -> v1::StreamingReceiveResponse {
         self.responses.recv().await.expect("a response").expect("not an error")
     }
@@ -329,6 +335,51 @@ async fn a_lost_receive_response_is_retried() {
     }
     let (_, status) = fixture.ended().await;
     assert_eq!(status.expect("an error status").code(), tonic::Code::DeadlineExceeded);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_for_withdrawn_credit_are_returned_before_the_next_receive() {
+    let mut fixture = fixture(10).await;
+    fixture.fake.push_result(Ok(messages(0..3)));
+    fixture.next().await;
+    assert_eq!(fixture.withdraw(u32::MAX, 3).await, Some(7));
+    assert_eq!(fixture.withdraw(1, 0).await, Some(1));
+    let throttled = Error::throttled("broker.queues.waiting_max", 1, 100);
+    fixture.fake.with_state(|state| state.settle_error = Some(throttled));
+    fixture.fake.push_result(Ok(messages(3..8)));
+    assert_eq!(fixture.next().await.messages.len(), 2);
+    let receives = fixture.fake.with_state(|state| state.requested.len());
+    fixture.send_request(Request { credit: 4, ..Default::default() }).await;
+    fixture.wait_idle().await;
+    assert_eq!(fixture.fake.with_state(|state| state.requested.len()), receives);
+
+    fixture.fake.with_state(|state| state.settle_error = None);
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(fixture.fake.with_state(|state| state.requested[receives..].to_vec()), [4]);
+    let settled = fixture.fake.with_state(|state| state.settled.clone());
+    assert!(settled.len() > 1 && settled.iter().all(|it| *it == (3, Action::Return)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_for_withdrawn_credit_do_not_fail_when_the_client_closes() {
+    let throttled = Some(Error::throttled("broker.queues.waiting_max", 1, 100));
+    for final_error in [None, throttled.clone()] {
+        let mut fixture = fixture(10).await;
+        fixture.wait_idle().await;
+        assert_eq!(fixture.withdraw(9, 0).await, Some(9));
+        fixture.fake.with_state(|state| state.settle_error = throttled.clone());
+        fixture.fake.push_result(Ok(messages(0..4)));
+        fixture.next().await;
+        fixture.fake.with_state(|state| state.heartbeats.clear());
+        fixture.wait_idle().await;
+        assert!(fixture.fake.with_state(|state| !state.heartbeats.is_empty()));
+        let is_returned = final_error.is_none();
+        fixture.fake.with_state(|it| (it.settle_error, it.settled) = (final_error, Vec::new()));
+        fixture.requests = mpsc::channel(1).0;
+        let (fake, _) = fixture.ended().await;
+        let settled = fake.with_state(|state| state.settled.clone());
+        assert_eq!(settled, [(3, Action::Return), (1, release_action(is_returned))]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
