@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::Waker;
+use std::task::{Poll, Waker};
 
 thread_local! {
     /// The deferred wake-ups, while this thread is within a batch.
@@ -46,9 +46,17 @@ pub async fn batch_with_ready_tasks(work: impl FnOnce()) {
         work();
         DEFERRED.replace(Some(Vec::new())).unwrap_or_default()
     }));
-    if !held.0.is_empty() {
-        tokio::task::yield_now().await;
-    }
+    // Unlike `yield_now`, this waits only for the tasks that are ready now, and other threads can
+    // steal the task meanwhile.
+    let mut must_yield = !held.0.is_empty();
+    poll_fn(|context| {
+        if !std::mem::take(&mut must_yield) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// Wakes its tasks when it is dropped, also if its own task is canceled.
