@@ -129,11 +129,15 @@ impl Queues {
             let feature = "an exclusive consumer";
             self.node.validate_level(FeatureLevel::SQS_AMQP, feature, Code::INVALID_FIELD)?;
         }
-        consumer.doubt_unseen();
+        let has_unseen = consumer.doubt_unseen();
         if self.assign_key(consumer, location)?.is_confirmed() {
             return Ok(());
         }
         let confirmed = self.confirm(consumer, location).await;
+        if has_unseen && confirmed.as_ref().is_err_and(Error::is_retryable) {
+            // `return_stalled` tries again sooner than the consumer's next heartbeat.
+            consumer.credit().has_unseen = true;
+        }
         confirmed.map(drop).map_err(|error| queue_error(&consumer.queue, error))
     }
 
