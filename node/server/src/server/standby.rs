@@ -27,6 +27,8 @@ const PARKS_MIN: f64 = 1_000.0;
 const BUSY_MAX: f64 = 0.75;
 /// A shorter standby has not paid for the delay at its end.
 const STANDBY_MIN: Duration = Duration::from_millis(250);
+/// A task that yields just before its worker is paused waits for the whole standby.
+const STANDBY_MAX: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// If the load was not light for this long, earlier attempts say nothing about the next one.
 const HISTORY_MAX: Duration = Duration::from_secs(1);
@@ -55,11 +57,12 @@ impl Sample {
             && self.busy.saturating_sub(before.busy).as_secs_f64() <= BUSY_MAX * seconds
     }
 
-    /// Whether the load is high enough that the paused Tokio workers must resume. `last` is the
-    /// previous sample, and `window` the first sample of the measurement period.
-    fn ends_standby(self, last: Self, window: Self) -> bool {
+    /// Whether the paused Tokio workers must resume. `last` is the previous sample, and `window`
+    /// the first sample of the measurement period.
+    fn ends_standby(self, began: Instant, last: Self, window: Self) -> bool {
         let is_stuck = self.parks == last.parks && !self.is_parked;
-        is_stuck || self.at - window.at >= WINDOW && !self.is_light_since(window)
+        let is_busy = self.at - window.at >= WINDOW && !self.is_light_since(window);
+        is_stuck || is_busy || self.at - began >= STANDBY_MAX
     }
 }
 
@@ -133,9 +136,10 @@ impl LoadMonitor {
 
     fn hold_while_light(&self, mut window: Sample) -> Option<()> {
         let (_hold, mut last) = (StandbyGuard::new(&self.runtime), window);
+        let began = window.at;
         loop {
             let now = self.sample_after(CHECK)?;
-            if now.ends_standby(last, window) {
+            if now.ends_standby(began, last, window) {
                 return Some(());
             }
             // The running worker may have parked while a paused one still held the I/O driver. It
@@ -197,14 +201,17 @@ mod tests {
     fn standby_ends_after_one_check_without_a_pause_or_after_a_busy_window() {
         let start = start();
         let ends = |after, parks, busy| {
-            Sample { at: start.at + after, parks, busy, ..start }.ends_standby(start, start)
+            Sample { at: start.at + after, parks, busy, ..start }
+                .ends_standby(start.at, start, start)
         };
         assert!(ends(CHECK, 0, Duration::ZERO), "stuck");
         assert!(!ends(CHECK, 1, CHECK));
         let waiting = Sample { at: start.at + CHECK, is_parked: true, ..start };
-        assert!(!waiting.ends_standby(start, start), "waits for a sync");
+        assert!(!waiting.ends_standby(start.at, start, start), "waits for a sync");
         assert!(ends(WINDOW, 500, WINDOW), "busy");
         assert!(!ends(WINDOW, 500, WINDOW / 2));
+        assert!(!ends(STANDBY_MAX / 2, 50_000, WINDOW));
+        assert!(ends(STANDBY_MAX, 50_000, WINDOW), "light, but at the time limit");
     }
 
     #[test]
