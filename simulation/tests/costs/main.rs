@@ -102,6 +102,26 @@ fn a_consumer_on_another_node_needs_no_request_between_its_deliveries() {
     });
 }
 
+/// Without spacing, they would fill the shard's window at once, and the rest would wait for it.
+#[test]
+fn frequent_writes_are_spread_over_the_entries_of_a_round_trip() {
+    measure(Delay::RoundTrip, 1, async {
+        let mut producers = join_all((0..8).map(|_| Producer::connect())).await;
+        producers[0].write(Load::bulk(WARM_UP_MB, 1_000_000)).await;
+        let load = Load { count: 100, bytes: 1_000, interval_ms: 8 };
+        let staggered = producers.iter_mut().zip(0..).map(async |(producer, ms)| {
+            sleep(Duration::from_millis(ms)).await;
+            producer.write(load).await
+        });
+        let took = join_all(staggered).await.concat();
+        expect(
+            "round trips of a write each ms, p90",
+            percentile(&took, 90, ROUND_TRIP),
+            1.0..=1.15,
+        );
+    });
+}
+
 #[test]
 fn a_fan_out_takes_two_entries_per_shard() {
     measure(Delay::None, 4, async {
