@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Poll, Waker};
+use std::task::Waker;
 
 thread_local! {
     /// The deferred wake-ups, while this thread is within a batch.
@@ -19,7 +19,7 @@ struct BatchGuard;
 
 impl Drop for BatchGuard {
     fn drop(&mut self) {
-        drop(DEFERRED.take().map(HeldWakers));
+        DEFERRED.take().into_iter().flatten().for_each(Waker::wake);
     }
 }
 
@@ -37,35 +37,6 @@ pub fn batch<T>(work: impl FnOnce() -> T) -> T {
 /// Runs each poll of `future` as one batch.
 pub fn batched<F: Future + Unpin>(mut future: F) -> impl Future<Output = F::Output> {
     poll_fn(move |context| batch(|| Pin::new(&mut future).poll(context)))
-}
-
-/// Runs `work` as a batch that ends after the thread's other ready tasks have run, so that their
-/// commands join it. A woken task would otherwise run before them.
-pub async fn batch_with_ready_tasks(work: impl FnOnce()) {
-    let held = HeldWakers(batch(|| {
-        work();
-        DEFERRED.replace(Some(Vec::new())).unwrap_or_default()
-    }));
-    // Unlike `yield_now`, this waits only for the tasks that are ready now, and other threads can
-    // steal the task meanwhile.
-    let mut must_yield = !held.0.is_empty();
-    poll_fn(|context| {
-        if !std::mem::take(&mut must_yield) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
-}
-
-/// Wakes its tasks when it is dropped, also if its own task is canceled.
-struct HeldWakers(Vec<Waker>);
-
-impl Drop for HeldWakers {
-    fn drop(&mut self) {
-        self.0.drain(..).for_each(Waker::wake);
-    }
 }
 
 /// Wakes a task at the end of the current batch, or at once if there is none.
@@ -109,21 +80,5 @@ mod tests {
         assert_eq!(count(), 1);
         wake_after_batch(waker);
         assert_eq!(count(), 2);
-    }
-
-    #[tokio::test]
-    async fn tasks_that_are_ready_together_submit_before_the_first_wake_up() {
-        let counter = Arc::new(Counter::default());
-        let tasks = Vec::from_iter((0..30).map(|_| {
-            let counter = Arc::clone(&counter);
-            tokio::spawn(batch_with_ready_tasks(move || {
-                assert_eq!(counter.0.load(Ordering::Relaxed), 0);
-                wake_after_batch(counter.into());
-            }))
-        }));
-        for task in tasks {
-            task.await.unwrap();
-        }
-        assert!(counter.0.load(Ordering::Relaxed) > 0);
     }
 }

@@ -18,7 +18,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use self::buffer::{Admission, CallBuffer};
 pub use self::buffer::{BatchItem, Size};
 use crate::batch::BATCH_BYTES;
-use crate::batching::batch_with_ready_tasks;
 use crate::{Claim, Error, Node, Options, PartitionLocation, Router};
 
 /// Extra wait after a call's deadline, so that its command can still report a more specific error
@@ -182,8 +181,7 @@ impl<T: BatchedCall> Window<T> {
                 self.has_ended = true;
                 return;
             }
-            // One entry completes the commands of many partitions, whose next ones are then due.
-            batch_with_ready_tasks(|| T::propose(&mut self)).await;
+            T::propose(&mut self);
         }
     }
 }

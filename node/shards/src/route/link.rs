@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Wake};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
@@ -79,13 +79,6 @@ struct Stream {
     sender: AtomicWaker,
 }
 
-/// A batch holds this instead of the sender's waker, which other tasks can thus still wake.
-impl Wake for Stream {
-    fn wake(self: Arc<Self>) {
-        self.sender.wake();
-    }
-}
-
 impl Link {
     /// Starts to open a stream. Returns `None` if the node's address is unknown.
     pub(super) fn open(router: &Router, pipeline: &Arc<Pipeline>, node: NodeId) -> Option<Self> {
@@ -139,7 +132,7 @@ impl Link {
             [_, None] => ("broker.route.forward_requests_max", options.forward_requests_max),
             [Some(_), Some(_)] => {
                 window.unsent.push_back(proposal);
-                return wake_after_batch(Arc::clone(&self.stream).into());
+                return self.stream.sender.take().into_iter().for_each(wake_after_batch);
             }
         };
         window.resolve(proposal, Err(router.throttled(limit_name, limit)));
