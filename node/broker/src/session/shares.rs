@@ -171,6 +171,9 @@ impl Session {
         let call = call.ensure(
             self.caller.admit().and_then(|()| self.client().may(right, Kind::Group, group)),
         )?;
+        if offsets.is_empty() && !self.services.feeds.has_shares(group) {
+            return call.finish_all(Ok(Vec::new()));
+        }
         let locate = |topic: &str, partition| {
             self.client().may(Right::Read, Kind::Topic, topic)?;
             self.services.node.catalog.locate(topic, partition)
@@ -178,7 +181,8 @@ impl Session {
         // As in Kafka, a request without a usable topic creates no group.
         let errors = offsets.iter().map(|it| locate(&it.topic, 0).err().map(Err));
         if let Some(errors) = errors.collect::<Option<Vec<_>>>()
-            && !self.services.feeds.has_shares(group)
+            && let Err(error) = self.services.groups.describe(group, Routing::Forward).await
+            && error.code == Code::UNKNOWN_GROUP
         {
             return call.finish_all(Ok(errors));
         }
