@@ -178,11 +178,8 @@ impl<'e> Account<'e> {
                     self.models().for_each(|model| model.send(*message, *bytes));
                 }
             }
-            // A shard that cannot commit in time drops writes of any size, with the same kind.
             Some((_, Outcome::Rejected(rejection)))
-                if rejection.kind == "THROTTLED"
-                    && !rejection.text.contains("could not store the write before its timeout")
-                    && self.upper_bound.is_some() =>
+                if rejection.kind == "THROTTLED" && self.upper_bound.is_some() =>
             {
                 let text = format!(
                     "{queue} rejected a batch of {} messages that it would accept one at a time: \

@@ -38,10 +38,10 @@ impl Script {
         self.with_outcome(Outcome::Unknown(String::new()))
     }
 
-    fn rejected(self, kind: &str, text: &str) -> Self {
+    fn rejected(self, kind: &str) -> Self {
         self.with_outcome(Outcome::Rejected(OpRejection {
             kind: kind.to_owned(),
-            text: text.to_owned(),
+            text: String::new(),
         }))
     }
 
@@ -102,10 +102,10 @@ fn a_byte_limit_allows_for_framing() {
 
 #[test]
 fn a_batch_is_not_rejected_for_its_size() {
-    let sent = || Script::new(Some(Limit::Bytes(4_000)), None).send(0..9);
-    sent().rejected("UNAVAILABLE", "").passes();
-    sent().rejected("THROTTLED", "could not store the write before its timeout").passes();
-    sent().rejected("THROTTLED", "the queue is full").fails("rejected a batch of 9 messages");
+    let rejected =
+        |kind: &str| Script::new(Some(Limit::Bytes(4_000)), None).send(0..9).rejected(kind);
+    rejected("UNAVAILABLE").passes();
+    rejected("THROTTLED").fails("rejected a batch of 9 messages");
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn an_acknowledged_record_is_kept_even_without_an_offset() {
 #[test]
 fn a_rejected_send_keeps_both_bounds() {
     let sent = || Script::new(Some(Limit::Length(3)), None).send(0..4);
-    let rejected = || sent().send(4..6).rejected("UNAVAILABLE", "");
+    let rejected = || sent().send(4..6).rejected("UNAVAILABLE");
     rejected().list(QUEUE, 1..4).passes();
     rejected().list(QUEUE, 2..4).fails("was removed");
     rejected().list(QUEUE, 0..4).fails("is still queued");
