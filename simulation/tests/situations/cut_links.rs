@@ -126,6 +126,37 @@ fn a_long_poll_that_began_after_a_relay_outlasts_an_abandoned_one() {
     });
 }
 
+/// Checking that the poll's node responds takes longer than half of the lease.
+#[test]
+fn a_distant_long_poll_with_a_short_lease_is_not_taken_for_cut_off() {
+    let mut it = Situation::start_with(3, |params| params.raft.round_trip_ms_max = 400);
+    it.cluster.set_fixed_latency(1, 2, Some(Duration::from_millis(150)));
+    it.wait_ms(5_000);
+    it.run(async {
+        create_queue().await;
+        let channel = direct().call(2, async |it| Ok(Response::new(it))).await.unwrap();
+        let mut queues = QueueClient::new(channel);
+        // The sends fall at different times between the link's heartbeats.
+        for pause_ms in (1_000..2_000).step_by(70) {
+            let sending = async {
+                sleep(Duration::from_millis(pause_ms)).await;
+                send_job().await;
+            };
+            let (queue, wait_ms, lease_ms) = (QUEUE.to_owned(), 4_000, 400);
+            let request = v1::ReceiveRequest { queue, wait_ms, lease_ms, ..Default::default() };
+            let (received, ()) = tokio::join!(queues.receive(request), sending);
+            assert_eq!(received.unwrap().into_inner().messages.len(), 1);
+            sleep(Duration::from_secs(1)).await;
+        }
+    });
+}
+
+async fn create_queue() {
+    let settings = [("attempts_max".to_owned(), "1".to_owned())].into();
+    let create = v1::CreateQueueRequest { queue: QUEUE.to_owned(), settings, ..Default::default() };
+    client().admin().create_queue(create).await.unwrap();
+}
+
 async fn receive_job(node: u32) -> Result<v1::ReceiveResponse, Status> {
     let (queue, wait_ms, lease_ms) = (QUEUE.to_owned(), 20_000, 60_000);
     let request = v1::ReceiveRequest { queue, wait_ms, lease_ms, ..Default::default() };
@@ -143,12 +174,7 @@ async fn send_job() {
 /// Starts a cluster with long polls on node 2, and cuts that node's links to `peers`.
 fn cut_off_long_polls(polls: usize, peers: &[u32]) -> Situation {
     let mut it = start(3);
-    it.run(async {
-        let settings = [("attempts_max".to_owned(), "1".to_owned())].into();
-        let create =
-            v1::CreateQueueRequest { queue: QUEUE.to_owned(), settings, ..Default::default() };
-        client().admin().create_queue(create).await.unwrap();
-    });
+    it.run(create_queue());
     it.cluster.add_client(ClientHost::Readers, async move {
         for result in join_all((0..polls).map(|_| receive_job(2))).await {
             assert!(!result.is_ok_and(|it| !it.messages.is_empty()));
