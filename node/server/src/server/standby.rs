@@ -27,8 +27,9 @@ const PARKS_MIN: f64 = 1_000.0;
 const BUSY_MAX: f64 = 0.75;
 /// A shorter standby has not paid for the delay at its end.
 const STANDBY_MIN: Duration = Duration::from_millis(250);
-/// A task that yields just before its worker is paused waits for the whole standby.
-const STANDBY_MAX: Duration = Duration::from_secs(2);
+/// A task that yields just before its worker is paused waits for the whole standby. That must
+/// be too short to cause an election.
+const STANDBY_MAX: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// If the load was not light for this long, earlier attempts say nothing about the next one.
 const HISTORY_MAX: Duration = Duration::from_secs(1);
