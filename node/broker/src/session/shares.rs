@@ -182,9 +182,9 @@ impl Session {
         let errors = offsets.iter().map(|it| locate(&it.topic, 0).err().map(Err));
         if let Some(errors) = errors.collect::<Option<Vec<_>>>()
             && let Err(error) = self.services.groups.describe(group, Routing::Forward).await
-            && error.code == Code::UNKNOWN_GROUP
         {
-            return call.finish_all(Ok(errors));
+            let is_unknown = error.code == Code::UNKNOWN_GROUP;
+            return call.finish_all(if is_unknown { Ok(errors) } else { Err(error) });
         }
         let call = call.ensure(self.services.groups.ensure_share(group).await.map(drop))?;
         let call = call.ensure(self.check_empty(group, Routing::Forward).await)?;
