@@ -126,6 +126,7 @@ pub const NOT_READY: u32 = 1034;
 pub const NO_QUORUM: u32 = 1035;
 pub const PERMISSIONS_CHANGED: u32 = 1036;
 pub const TOO_FEW_IN_SYNC: u32 = 1037;
+pub const SHARD_STALLED: u32 = 1038;
 pub const OUTCOME_UNKNOWN: u32 = 1040;
 pub const NO_REPLY: u32 = 1041;
 pub const REQUESTER_GONE: u32 = 1042;

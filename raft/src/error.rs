@@ -51,6 +51,9 @@ pub enum ProposeError {
     /// The command waited beyond its expiry. It was not proposed.
     #[error("the command expired before it could be proposed")]
     Expired,
+    /// Like `Expired`, but too few commands were pending for the load to be the cause.
+    #[error("the command expired because earlier ones were not committed")]
+    Stalled,
     /// The node is stopping. The command was not proposed.
     #[error("this node is stopping")]
     Stopping,

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kontiki_client::v1;
 use kontiki_records::{BatchBuilder, Compression, Limits, Producer};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
-use v1::ErrorKind::{Conflict, Throttled};
+use v1::ErrorKind::{Conflict, Throttled, Unavailable};
 use v1::log_client::LogClient;
 use v1::partition_records::Data;
 
@@ -76,6 +77,29 @@ fn dropped_writes_are_never_stored_and_keep_order_and_idempotence() {
 
             let retries = [1, 2, 1].map(|sequence| numbered(sequence, LONG_MS));
             assert_eq!(produce(node, retries.into()).await, [Ok(7), Ok(8), Ok(7)]);
+        });
+    }
+}
+
+/// The followers still answer heartbeats, so the leader keeps its lease.
+#[test]
+fn a_stalled_shard_with_few_writes_is_unavailable_and_not_overloaded() {
+    for node in [1, 2] {
+        let mut it = Situation::start(3);
+        // A node's first write enables envelopes, without which no write expires.
+        it.run(async move {
+            assert_eq!(produce(node, vec![write(1, None, LONG_MS)]).await, [Ok(0)]);
+        });
+        [2, 3].iter().for_each(|follower| it.cluster.nodes[follower].set_stalled(true));
+        it.run(async move {
+            // The first ones fill the leader's window.
+            let writes = (0..100).map(async |number| {
+                sleep(Duration::from_millis(8) * number).await;
+                produce(node, vec![write(1, None, SHORT_MS / 5)]).await[0]
+            });
+            let results = join_all(writes).await;
+            assert!(!results.contains(&Err(Throttled)), "node {node}: {results:?}");
+            assert_eq!(results.last(), Some(&Err(Unavailable)), "node {node}");
         });
     }
 }

@@ -67,7 +67,9 @@ pub(crate) fn code(error: &Error, resource: ResourceKind) -> ResponseError {
         Kind::Throttled => ResponseError::ThrottlingQuotaExceeded,
         Kind::Unavailable => match error.code {
             Code::DISK_FULL => ResponseError::KafkaStorageError,
-            Code::TOO_FEW_IN_SYNC | Code::SHARD_HALTED => ResponseError::NotEnoughReplicas,
+            Code::TOO_FEW_IN_SYNC | Code::SHARD_HALTED | Code::SHARD_STALLED => {
+                ResponseError::NotEnoughReplicas
+            }
             // This code makes clients refresh their metadata: other nodes may have a quorum.
             _ => ResponseError::NotLeaderOrFollower,
         },
@@ -126,6 +128,7 @@ mod tests {
         assert_eq!(kafka_code(Kind::Conflict, Code::BATCH_LOST), 2);
         assert_eq!(kafka_code(Kind::Unavailable, Code::NO_QUORUM), 6);
         assert_eq!(kafka_code(Kind::Unavailable, Code::TOO_FEW_IN_SYNC), 19);
+        assert_eq!(kafka_code(Kind::Unavailable, Code::SHARD_STALLED), 19);
         assert_eq!(kafka_code(Kind::Unknown, Code::NO_QUORUM), 20);
         assert_eq!(kafka_code(Kind::Denied, Code::NOT_AUTHENTICATED), 58);
     }

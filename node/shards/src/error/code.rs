@@ -125,6 +125,8 @@ impl Code {
     pub const PERMISSIONS_CHANGED: Self = Self(1036);
     /// Fewer replicas are in sync than `min.insync.replicas` requires.
     pub const TOO_FEW_IN_SYNC: Self = Self(1037);
+    /// A write was dropped, because its shard did not commit earlier ones in time.
+    pub const SHARD_STALLED: Self = Self(1038);
     /// The request may or may not have been applied.
     pub const OUTCOME_UNKNOWN: Self = Self(1040);
     /// Request/reply: the request was sent, but no reply arrived in time.

@@ -37,6 +37,15 @@ impl Error {
                 Self::new(Kind::Invalid, Code::BATCH_TOO_LARGE, error.to_string())
             }
             ProposeError::Expired => Self::expired(shard),
+            ProposeError::Stalled => {
+                let detail = format!(
+                    "shard {shard} did not commit earlier writes in time, and dropped this one; \
+                     the write was not applied: retry, and run `kontiki cluster health` if this \
+                     persists"
+                );
+                let error = Self::new(Kind::Unavailable, Code::SHARD_STALLED, detail);
+                Self { retry_after_ms: OVERLOADED_RETRY_MS, ..error }
+            }
             ProposeError::Stopping => Self::stopping(),
             ProposeError::Unknown => Self::outcome_unknown(&format!("the leader of shard {shard}")),
             ProposeError::Failed { .. } => {

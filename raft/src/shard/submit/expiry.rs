@@ -6,10 +6,14 @@ use super::{Callback, CommandQueue, Submitter};
 use crate::error::ProposeError;
 use crate::mutant::{self, Mutant};
 
+/// A smaller backlog is no overload: a node holds writes back only beyond twice this size.
+const OVERLOAD_BYTES_MIN: usize = 256 << 10;
+
 /// Lets the leader drop a command that it has not proposed in time.
 #[derive(Clone, Copy, Debug)]
 pub struct Expiry {
-    /// From this time on, the command fails with [`ProposeError::Expired`].
+    /// From this time on, the command fails with [`ProposeError::Expired`] or
+    /// [`ProposeError::Stalled`].
     pub at: Instant,
     /// The length of the command's prefix that is still proposed, without payloads. It keeps the
     /// command's place in the order, so that its successors can be applied.
@@ -46,11 +50,13 @@ impl CommandQueue {
 impl Submitter {
     /// Fails the expired commands. Returns the earliest time at which another may expire.
     pub(super) fn drop_expired(&self, now: Instant) -> Option<Instant> {
-        let (callbacks, next) = {
+        let (is_overloaded, callbacks, next) = {
             let mut queue = self.lock();
-            (queue.drop_expired(now), queue.expires_at)
+            let is_overloaded = queue.bytes + queue.window.bytes() >= OVERLOAD_BYTES_MIN;
+            (is_overloaded, queue.drop_expired(now), queue.expires_at)
         };
-        callbacks.into_iter().for_each(|callback| callback(Err(ProposeError::Expired)));
+        let error = if is_overloaded { ProposeError::Expired } else { ProposeError::Stalled };
+        callbacks.into_iter().for_each(|callback| callback(Err(error.clone())));
         next
     }
 }

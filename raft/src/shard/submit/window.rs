@@ -66,6 +66,10 @@ impl Window {
         self.entries
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn commit_time(&self, now: Instant) -> CommitTime {
         let is_short = self.short_commit_at.is_some_and(|at| now < at + SHORT_COMMIT_VALIDITY);
         CommitTime { duration: self.latency, is_short }
