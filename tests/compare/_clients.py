@@ -164,6 +164,10 @@ class JavaTools:
         return f"{tool}.java" if tool == "KeyedRecords" else f"Repeat{tool}.java"
 
     @classmethod
+    def install(cls, tool: str) -> None:
+        java(cls.ARTIFACTS[tool])
+
+    @classmethod
     def lint(cls) -> None:
         sources = {cls.source(tool): it for tool, it in cls.ARTIFACTS.items()}
         sources |= dict.fromkeys(["Consumers.java", "ShareWorkers.java"], KAFKA_TOOLS)

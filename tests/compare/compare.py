@@ -210,8 +210,11 @@ class Comparison:
 
     def run(self) -> None:
         clusters = [c for c in dict.fromkeys(self.clusters.values()) if any(self.tasks(c))]
+        # The network namespace of the delays cannot reach a package registry.
         for cluster in clusters:
             cluster.install()
+        for tool in JavaTools.ARTIFACTS.keys() & {row.workload for row in self.rows}:
+            JavaTools.install(tool)
         if self.options.delays:
             self.delays = Delays(port for it in clusters for port in it.peer_ports())
         with ExitStack() as stack:
