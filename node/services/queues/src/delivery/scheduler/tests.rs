@@ -1,5 +1,7 @@
 //! Runs the scheduler against a model of a queue, whose commands complete when a test says so.
 
+mod interruptions;
+
 use std::collections::VecDeque;
 
 use kontiki_state::queue::{Acquire, ConsumerWakeup};
