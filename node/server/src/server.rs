@@ -1,8 +1,8 @@
 //! `kontiki server`: one node, composed of its storage, its broker and its listeners.
 //!
 //! `data_dir` locks the data directory, `keys` decrypts its key, `bind` binds the ports,
-//! `components` opens storage and the broker, `lifecycle` runs the node from startup to shutdown,
-//! and `standby` idles surplus worker threads.
+//! `components` opens storage and the broker, and `lifecycle` runs the node from startup to
+//! shutdown.
 
 mod bind;
 mod components;
@@ -14,7 +14,6 @@ mod lifecycle;
 mod listeners;
 mod memory_limit;
 mod preflight;
-mod standby;
 
 use anyhow::Context as _;
 
@@ -43,11 +42,7 @@ pub fn run(mut config: Config, dev: DevOptions) -> Result<(), Failure> {
         runtime.worker_threads(config.server.worker_threads);
     }
     let runtime = runtime.build().context("failed to start the worker threads")?;
-    let adapts = config.server.worker_threads == 0 && runtime.metrics().num_workers() > 1;
-    let standby = adapts.then(|| standby::Standby::start(runtime.handle().clone())).transpose();
-    let standby = standby.context("failed to start the standby thread")?;
     let result = runtime.block_on(lifecycle::run(config, dev));
-    drop(standby);
     // Stuck tasks, such as a client that is slow to disconnect, must not delay the exit.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     result

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields, default)]
 pub struct ServerOptions {
     /// Number of worker threads that serve requests. 0 ..= 1,024; default 0, which starts one per
-    /// core and keeps all but one on standby while the load is light.
+    /// core.
     pub worker_threads: usize,
     /// Timeout for a graceful shutdown (transferring leaderships, stopping replicas), after which
     /// the process exits anyway. 1,000 ..= 600,000; default 30,000.
