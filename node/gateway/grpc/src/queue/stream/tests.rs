@@ -371,7 +371,8 @@ async fn messages_for_withdrawn_credit_do_not_fail_when_the_client_closes() {
         fixture.fake.push_result(Ok(messages(0..4)));
         fixture.next().await;
         fixture.fake.with_state(|state| state.heartbeats.clear());
-        fixture.wait_idle().await;
+        // Close between two retries of the return. At the same instant, either could come first.
+        tokio::time::sleep(Duration::from_millis(1_250)).await;
         assert!(fixture.fake.with_state(|state| !state.heartbeats.is_empty()));
         let is_returned = final_error.is_none();
         fixture.fake.with_state(|it| (it.settle_error, it.settled) = (final_error, Vec::new()));
