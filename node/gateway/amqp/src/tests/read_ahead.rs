@@ -171,14 +171,40 @@ async fn nothing_is_read_ahead_from_a_short_limited_or_ordered_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deferred_acknowledgements_are_stored_without_further_traffic() {
-    let node = TestNode::start().await;
-    let (mut worker, _observer) = start(&node, 3, &[]).await;
-    let tag = work(&mut worker, 0..2).await;
-    send!(worker, Basic, basic::Ack, delivery_tag = tag);
-    sleep(Duration::from_millis(50)).await;
-    let queue = node.session().describe_queue("r").await.unwrap();
-    assert_eq!((queue.available, queue.leased), (0, 0));
+async fn an_acknowledgement_waits_at_most_the_interval_in_all() {
+    let (total, interval_ms) = (48, Options::default().ack_interval_ms);
+    for (count, gap_ms) in [(1, 1), (1, 7), (1, 11), (1, 25), (4, 1), (12, 0), (12, 1), (12, 3)] {
+        let node = TestNode::start().await;
+        let (mut publisher, mut workers) = (node.connect().await, Vec::new());
+        for _ in 0..count {
+            let mut worker = node.connect().await;
+            worker.qos((total / count) as u16, false).await;
+            worker.consume("q", &[]).await;
+            workers.push(worker);
+        }
+        for _ in 0..total {
+            publisher.publish("q", &["message"]).await;
+        }
+        let mut held = Vec::new();
+        for at in (0..count as usize).cycle().take(total as usize) {
+            held.push((at, workers[at].delivery().await.0.delivery_tag));
+        }
+        let (session, mut acks) = (node.session(), Vec::new());
+        for (number, (at, tag)) in (1..).zip(held) {
+            send!(workers[at], Basic, basic::Ack, delivery_tag = tag);
+            let session = session.clone();
+            acks.push(tokio::spawn(async move {
+                // Timers and the commit take up to two more ticks.
+                sleep(Duration::from_millis(interval_ms + 2)).await;
+                (number, total - session.describe_queue("q").await.unwrap().leased)
+            }));
+            sleep(Duration::from_millis(gap_ms)).await;
+        }
+        for ack in acks {
+            let (number, stored) = ack.await.unwrap();
+            assert!(stored >= number, "{count} workers, {gap_ms} ms: {stored} of {number} stored");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
