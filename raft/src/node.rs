@@ -115,7 +115,7 @@ impl NodeInner {
         }
     }
 
-    fn network(
+    pub(crate) fn network(
         &self,
         shard: ShardId,
         own: ReplicaId,

@@ -182,7 +182,11 @@ async fn send_and_report(
         return Err(SendError::Paused);
     }
     let (index, started) = (snapshot.meta.last_log_id.map_or(0, |id| id.index), Instant::now());
-    let transfer = factory.log.transfers.begin(target, index);
+    let transfer = Transfer::new(target, index);
+    // A follower that declines may still need the entries after its previous copy.
+    if mode != Mode::RangesIfIncomplete {
+        factory.log.transfers.track(&transfer);
+    }
     let sent = tokio::select! {
         biased;
         sent = try_send(factory, target, vote, snapshot, &transfer, mode) => sent,
@@ -237,7 +241,8 @@ async fn try_send(
         ?mode, "sending a snapshot");
     let source = &factory.source;
     let vote = if mode != Mode::Whole {
-        ranges::serve(&mut client, head, source, live, transfer).await?
+        let on_accepted = || factory.log.transfers.track(transfer);
+        ranges::serve(&mut client, head, source, live, transfer, on_accepted).await?
     } else {
         let parts =
             PartReader::new(source.reader(live), Arc::clone(source), transfer.clone(), false);

@@ -40,6 +40,13 @@ struct TransferState {
 }
 
 impl Transfer {
+    /// Creates a transfer that is not [tracked](Transfers::track) yet.
+    pub(crate) fn new(follower: ReplicaId, index: u64) -> Self {
+        let progress = CopyProgress { to: follower, sent_bytes: 0, remaining_bytes: None };
+        let state = TransferState { progress, progress_at: Instant::now(), is_urgent: false };
+        Self { index, state: Arc::new(Mutex::new(state)) }
+    }
+
     fn state(&self) -> MutexGuard<'_, TransferState> {
         self.state.lock().expect("nothing panics under this lock")
     }
@@ -98,12 +105,16 @@ impl Follower {
 pub(crate) struct Transfers(Mutex<BTreeMap<ReplicaId, Follower>>);
 
 impl Transfers {
-    /// Starts tracking a snapshot transfer to `follower`, in place of any earlier one.
-    pub(crate) fn begin(&self, follower: ReplicaId, index: u64) -> Transfer {
-        let progress = CopyProgress { to: follower, sent_bytes: 0, remaining_bytes: None };
-        let state = TransferState { progress, progress_at: Instant::now(), is_urgent: false };
-        let transfer = Transfer { index, state: Arc::new(Mutex::new(state)) };
+    /// Starts tracking a snapshot transfer, in place of any earlier one to its follower.
+    pub(crate) fn track(&self, transfer: &Transfer) {
+        let follower = transfer.state().progress.to;
         self.lock().entry(follower).or_default().transfer = Some(transfer.clone());
+    }
+
+    #[cfg(test)]
+    pub(crate) fn begin(&self, follower: ReplicaId, index: u64) -> Transfer {
+        let transfer = Transfer::new(follower, index);
+        self.track(&transfer);
         transfer
     }
 

@@ -28,6 +28,7 @@ pub(in crate::link) async fn serve(
     source: &Arc<CopySource>,
     live: LiveSnapshot,
     transfer: &Transfer,
+    on_accepted: impl FnOnce(),
 ) -> Result<Bytes, SendError> {
     let (parts, mut outgoing) = mpsc::channel(1);
     // Sends fail only after the stream has ended, which reading the next request reports.
@@ -35,10 +36,14 @@ pub(in crate::link) async fn serve(
     let outgoing = stream::poll_fn(move |context| outgoing.poll_recv(context));
     let mut requests = client.copy_ranges(outgoing).await?.into_inner();
     let (view, space) = (live.view.as_ref(), live.space);
+    let mut on_accepted = Some(on_accepted);
     loop {
         let request = requests.message().await?;
         let request = request.ok_or_else(|| Status::aborted("the range copy ended early"))?;
         let kind = request.kind();
+        if let Some(on_accepted) = on_accepted.take_if(|_| kind != Kind::Done) {
+            on_accepted();
+        }
         transfer.set_remaining((kind == Kind::Rows).then_some(request.missing_bytes));
         let ranges = request.ranges.into_iter().map(decode_range);
         let digests: Result<Vec<Vec<Summary>>, Error> = match kind {

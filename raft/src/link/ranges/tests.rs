@@ -4,7 +4,9 @@ use kontiki_storage::engine::KeyRange;
 use kontiki_storage::id::{NodeId, ReplicaId};
 use kontiki_storage::key::Space;
 use kontiki_storage::memory::{Device, ReadError};
+use openraft::async_runtime::watch::WatchReceiver as _;
 
+use crate::link::snapshot::complete_follower;
 use crate::stored::StoredReplica;
 use crate::tests::cluster::{Cluster, PAYLOAD_BYTES, SHARD, payload, until};
 use crate::{Options, inspect};
@@ -86,10 +88,28 @@ async fn a_throttled_copy_finishes_under_load_before_the_retained_log_is_full() 
     cluster.nodes[0].throttle_copies(Some(1));
     cluster.start(2).await;
     let leader = cluster.shard(0);
-    until("the start of the copy", || !leader.copies().is_empty()).await;
+    // A failed attempt is listed too. Its retry could take a snapshot that has the next writes.
+    until("the start of the copy", || leader.copies().iter().any(|it| it.sent_bytes > 0)).await;
     cluster.store(100..300, PAYLOAD_BYTES).await;
     cluster.wait_equal(2, 0).await;
     assert_eq!(cluster.nodes[0].0.metrics.catch_up_overruns.get(), 0);
+}
+
+/// A late rejection can cause such an offer just after the follower has completed a copy.
+#[tokio::test]
+async fn a_declined_copy_does_not_release_the_entries_after_an_earlier_one() {
+    let cluster = Cluster::new(Cluster::options()).await;
+    cluster.store(0..10, PAYLOAD_BYTES).await;
+    cluster.wait_equal(2, 0).await;
+    let (leader, follower) = (cluster.shard(0), cluster.shard(2).replica());
+    let (log, progress) = (&leader.0.log, &leader.0.progress);
+    let factory = cluster.nodes[0].0.network(SHARD, leader.replica(), log, progress);
+    // The leader forgets a transfer only once the follower has reached its index.
+    log.transfers.begin(follower, 1_000);
+    let vote = leader.0.raft.metrics().borrow_watched().vote;
+    complete_follower(&factory, follower, vote);
+    drop(log.transfers.turn(follower).lock().await);
+    assert_eq!(log.transfers.get(follower).map(|it| it.index), Some(1_000));
 }
 
 #[tokio::test]
