@@ -69,5 +69,5 @@ pub use self::options::{InvalidOption, Options, PEER_WINDOW_BYTES, SHORT_COMMIT}
 pub use self::probe::{AppliedEntry, NoProbe, Probe};
 pub use self::replica::ApplyLock;
 pub use self::shard::{
-    Applied, CommitTime, Expiry, Pending, Role, Sequence, Shard, Status, Timing,
+    Applied, CommitTime, Expiry, OVERLOAD_BYTES_MIN, Pending, Role, Sequence, Shard, Status, Timing,
 };

@@ -22,7 +22,9 @@ pub(crate) use self::progress::Progress;
 pub use self::progress::Role;
 pub(crate) use self::responder::CallbackResponder;
 pub(crate) use self::submit::{Admission, Submitter};
-pub use self::submit::{Applied, CommitTime, Expiry, Pending, Sequence, Timing};
+pub use self::submit::{
+    Applied, CommitTime, Expiry, OVERLOAD_BYTES_MIN, Pending, Sequence, Timing,
+};
 use crate::lease::VotePromise;
 use crate::link::Links;
 use crate::log::ShardLog;

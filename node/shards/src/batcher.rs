@@ -15,10 +15,10 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use self::buffer::{Admission, CallBuffer};
+use self::buffer::CallBuffer;
 pub use self::buffer::{BatchItem, Size};
 use crate::batch::BATCH_BYTES;
-use crate::{Claim, Error, Node, Options, PartitionLocation, Router};
+use crate::{Admission, Claim, Error, Node, Options, PartitionLocation, Router};
 
 /// Extra wait after a call's deadline, so that its command can still report a more specific error
 /// than a timeout.
@@ -68,12 +68,12 @@ impl<T: BatchedCall> Batcher<T> {
     pub fn submit(service: &Arc<T::Service>, location: PartitionLocation, call: T) -> bool {
         let batcher = T::batcher(service);
         let admission = batcher.lock().admit(location.partition, call);
-        if admission == Admission::First {
+        if admission == buffer::Admission::First {
             let mut window = Window::<T>::new(Arc::clone(service), location);
             T::propose(&mut window);
             batcher.node.spawn("batcher", window.run());
         }
-        admission != Admission::Full
+        admission != buffer::Admission::Full
     }
 
     /// Returns the number of buffered messages for all partitions.
@@ -196,7 +196,8 @@ impl<T: BatchedCall> Drop for Window<T> {
 
 impl Router {
     /// Waits for the response to a batched call. At the deadline, it cancels the call unless the
-    /// batcher has taken its `claim`. If it `awaits_outcome`, it then waits without a limit.
+    /// batcher has taken its `claim`. For a [queued](Admission::Queued) call, it then waits without
+    /// a limit.
     ///
     /// # Errors
     /// The call has failed or timed out.
@@ -206,11 +207,11 @@ impl Router {
         mut response: oneshot::Receiver<Result<R, Error>>,
         claim: Claim,
         deadline: Instant,
-        awaits_outcome: bool,
+        admission: Admission,
     ) -> Result<R, Error> {
         let result = match timeout_at(deadline, &mut response).await {
-            Err(_) if claim.take() => return Err(self.no_leader(shard)),
-            Err(_) if awaits_outcome => Ok(response.await),
+            Err(_) if claim.take() => return Err(self.unsent_error(shard, admission)),
+            Err(_) if admission == Admission::Queued => Ok(response.await),
             Err(_) => timeout(RESULT_GRACE, response).await,
             result => result,
         };

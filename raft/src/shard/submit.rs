@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::admission::Admission;
 use self::entry::{InFlightEntry, propose};
-pub use self::expiry::Expiry;
+pub use self::expiry::{Expiry, OVERLOAD_BYTES_MIN};
 pub use self::window::CommitTime;
 use self::window::Window;
 use super::read::QuorumContact;

@@ -103,3 +103,37 @@ fn a_stalled_shard_with_few_writes_is_unavailable_and_not_overloaded() {
         });
     }
 }
+
+/// A node's first write enables envelopes. Later writes then wait for those without one, and
+/// otherwise for room in the window, or for the batch of their partition.
+#[test]
+fn a_write_that_times_out_on_its_node_behind_a_backlog_is_throttled() {
+    for (node, has_envelopes, is_coalesced) in
+        [(1, false, false), (2, false, false), (1, true, false), (2, true, false), (2, true, true)]
+    {
+        let mut it = Situation::start_with(3, |params| params.link_bytes_per_ms = 1_250);
+        it.run(async move {
+            if has_envelopes {
+                assert_eq!(produce(node, vec![write(1, None, LONG_MS)]).await, [Ok(0)]);
+            }
+            let small = |timeout_ms| {
+                let mut request = write(1, None, timeout_ms);
+                if is_coalesced {
+                    let records = vec![v1::Record::default()];
+                    let set = v1::RecordSet { records, ..Default::default() };
+                    request.partitions[0].data = Some(Data::Records(set));
+                }
+                request
+            };
+            let backlog = produce(node, vec![write(900_000, None, LONG_MS); 8]);
+            let writes = (0..30).map(async |number| {
+                sleep(Duration::from_millis(2_000 + 100 * number)).await;
+                produce(node, vec![small(if number % 3 == 0 { LONG_MS } else { 20 })]).await[0]
+            });
+            let (_, results) = tokio::join!(backlog, join_all(writes));
+            let case = (node, has_envelopes, is_coalesced);
+            assert!(!results.contains(&Err(Unavailable)), "{case:?}: {results:?}");
+            assert!(results.contains(&Err(Throttled)), "{case:?}: {results:?}");
+        });
+    }
+}

@@ -83,6 +83,12 @@ impl Router {
         Instant::now() + time.unwrap_or_default()
     }
 
+    /// Returns the error for a command whose deadline has passed before it left this node.
+    #[must_use]
+    pub fn unsent_error(&self, shard: ShardId, admission: Admission) -> Error {
+        self.pipeline(shard).unsent_error(self, admission)
+    }
+
     /// Reserves memory for a held write, which can outlast its caller's reservation.
     pub(super) fn reserve_held(&self, request: &Request) -> Result<Share, Error> {
         let backlog = &self.0.backlog;

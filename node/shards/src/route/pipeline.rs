@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::link::Link;
 use super::proposal::ProposalHandle;
 use super::window::{Proposal, Window};
-use super::{ProposalFuture, ProposeOptions, Request, Retries, Router, Routing};
+use super::{Admission, ProposalFuture, ProposeOptions, Request, Retries, Router, Routing};
 use crate::error::Error;
 
 /// The interval at which the task checks deadlines and the connection, and ends if it is idle.
@@ -68,6 +68,14 @@ struct Target {
     replica: Option<Shard>,
     /// Without a quorum nothing is sent, so that callers learn that nothing was applied.
     has_quorum: bool,
+}
+
+impl State {
+    /// During a leader change, a backlog is the effect of the delay and not its cause.
+    fn overload_error(&self, target: &Target, admission: Admission) -> Option<Error> {
+        let is_served = target.has_quorum && target.leader == self.leader && !self.is_fencing;
+        self.window.overload_error(admission).filter(|_| is_served)
+    }
 }
 
 impl Pipeline {
@@ -145,6 +153,13 @@ impl Pipeline {
         });
     }
 
+    /// See [`Router::unsent_error`].
+    pub(super) fn unsent_error(&self, router: &Router, admission: Admission) -> Error {
+        let target = self.target(router);
+        let overload = self.lock().overload_error(&target, admission);
+        overload.unwrap_or_else(|| router.no_leader(self.shard))
+    }
+
     fn not_leader(&self, leader: Option<NodeId>) -> Error {
         Error::not_leader(&format!("shard {}", self.shard), leader)
     }
@@ -159,7 +174,7 @@ impl Pipeline {
         if request.options.routing == Routing::LeaderOnly && target.leader != Some(router.0.node) {
             return Err(self.not_leader(target.leader));
         }
-        let (responder, response) = oneshot::channel();
+        let ((responder, response), admission) = (oneshot::channel(), request.options.admission);
         let mut state = self.lock();
         state.next_id += 1;
         let (id, term, had_waiting) =
@@ -186,7 +201,7 @@ impl Pipeline {
             self.wake.notify_one();
         }
         drop(state);
-        Ok(ProposalHandle { router: router.clone(), pipeline: self, id, response })
+        Ok(ProposalHandle { router: router.clone(), pipeline: self, id, admission, response })
     }
 
     /// Begins a round with the waiting proposals.
@@ -318,7 +333,7 @@ impl Pipeline {
         let target = self.target(router);
         let candidate = target.leader.or_else(|| router.candidate(self.shard, backoff.attempt));
         let state = &mut *self.lock();
-        self.expire(router, &mut state.window, &target);
+        self.expire(router, state, &target);
         if let Some(former) = state.leader.filter(|_| !state.window.is_round_empty()) {
             if let Some(leader) = target.leader.filter(|leader| *leader != former) {
                 state.is_fencing = true;
@@ -354,7 +369,9 @@ impl Pipeline {
     }
 
     /// Fails the proposals that are overdue, or that can no longer be sent.
-    fn expire(&self, router: &Router, window: &mut Window, target: &Target) {
+    fn expire(&self, router: &Router, state: &mut State, target: &Target) {
+        let overload = state.overload_error(target, Admission::Expiring);
+        let window = &mut state.window;
         window.expire_sent(router.failover_grace(), || router.outcome_unknown(self.shard));
         let (now, is_refused) = (Instant::now(), router.refusal(self.shard).is_some());
         if is_refused && router.is_isolated() {
@@ -370,9 +387,13 @@ impl Pipeline {
         }
         let is_open = window.is_open();
         window.fail_unsent(|Proposal { request, responder, term, .. }| {
-            if is_refused || request.options.deadline <= now || (!is_open && responder.is_closed())
-            {
+            if is_refused || (!is_open && responder.is_closed()) {
                 return Some(router.no_leader(self.shard));
+            }
+            if request.options.deadline <= now {
+                let expires = request.options.admission == Admission::Expiring;
+                let overload = overload.clone().filter(|_| expires);
+                return Some(overload.unwrap_or_else(|| router.no_leader(self.shard)));
             }
             // Such a command may rest on what its leader knew in that term.
             (request.options.routing == Routing::LeaderOnly && led_term != Some(*term))

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 
-use super::Router;
 use super::pipeline::Pipeline;
+use super::{Admission, Router};
 use crate::error::Error;
 
 /// A pending proposal. Resolves to the encoded reply. The command may be applied even if this is
@@ -21,19 +21,20 @@ pub(super) struct ProposalHandle {
     pub(super) router: Router,
     pub(super) pipeline: Arc<Pipeline>,
     pub(super) id: u64,
+    pub(super) admission: Admission,
     pub(super) response: oneshot::Receiver<Result<Bytes, Error>>,
 }
 
 impl ProposalFuture {
     /// Returns the error for a proposal whose deadline has passed. A proposal that has not left
     /// this node is canceled, so it will never be applied, unless it is
-    /// [queued](super::Admission::Queued) for an overloaded shard.
+    /// [queued](Admission::Queued) for an overloaded shard.
     pub fn timeout_error(self) -> Error {
-        let ProposalHandle { router, pipeline, id, mut response } = match self.0 {
+        let ProposalHandle { router, pipeline, id, admission, mut response } = match self.0 {
             Ok(handle) => handle,
             Err(error) => return error,
         };
-        let error = router.no_leader(pipeline.shard);
+        let error = pipeline.unsent_error(&router, admission);
         pipeline.update(|window| window.time_out(id, error));
         let error = response.try_recv().ok().and_then(Result::err);
         error.unwrap_or_else(|| router.outcome_unknown(pipeline.shard))

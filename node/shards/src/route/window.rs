@@ -119,6 +119,13 @@ impl Window {
         self.is_open && (!self.held.is_empty() || self.writes.is_slow())
     }
 
+    /// Returns the error for a proposal whose deadline has passed while it waited for a leader
+    /// that has not changed, if an overload explains that.
+    pub(super) fn overload_error(&self, admission: Admission) -> Option<Error> {
+        (admission == Admission::Expiring && self.writes.is_overloaded())
+            .then(|| Error::expired(self.shard))
+    }
+
     /// Returns the time that a write needs once it is no longer held, with a margin.
     pub(super) fn write_time(&self) -> Duration {
         let silence = if self.held.is_empty() { Duration::ZERO } else { self.active_at.elapsed() };
@@ -208,7 +215,9 @@ impl Window {
             if now < proposal.request.options.deadline {
                 return Some(proposal);
             }
-            let error = Error::leader_timeout(&format!("shard {}", self.shard));
+            let error = self.overload_error(proposal.request.options.admission);
+            let error =
+                error.unwrap_or_else(|| Error::leader_timeout(&format!("shard {}", self.shard)));
             proposal.finish(self.shard, Err(error));
         }
     }

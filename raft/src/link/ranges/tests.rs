@@ -141,9 +141,13 @@ async fn an_interrupted_copy_continues_under_a_leader_that_has_the_entries() {
 
     // Without node 0, the election needs the vote of the incomplete replica.
     cluster.crash(0).await;
+    cluster.nodes[1].throttle_copies(Some(1));
     cluster.start(2).await;
     let shard = cluster.shard(2);
     assert!(shard.is_incomplete() && inspect::replicas(shard.view().0.as_ref()).is_err());
+    // Only a tracked copy keeps the entries that follow it.
+    until("a tracked copy", || !cluster.shard(1).copies().is_empty()).await;
+    cluster.nodes[1].throttle_copies(None);
     until("a new leader", || cluster.shard(1).role().ready).await;
     cluster.store(600..601, PAYLOAD_BYTES).await;
     cluster.wait_equal(2, 1).await;

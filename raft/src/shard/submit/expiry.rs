@@ -7,7 +7,7 @@ use crate::error::ProposeError;
 use crate::mutant::{self, Mutant};
 
 /// A smaller backlog is no overload: a node holds writes back only beyond twice this size.
-const OVERLOAD_BYTES_MIN: usize = 256 << 10;
+pub const OVERLOAD_BYTES_MIN: usize = 256 << 10;
 
 /// Lets the leader drop a command that it has not proposed in time.
 #[derive(Clone, Copy, Debug)]

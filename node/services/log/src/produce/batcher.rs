@@ -187,7 +187,8 @@ pub(super) struct CoalescedWrite {
 
 impl CoalescedWrite {
     pub(super) async fn outcome(self, deadline: Instant) -> Result<ProduceAck, Error> {
-        self.router.batched_response(self.shard, self.response, self.claim, deadline, false).await
+        let Self { response, claim, router, shard } = self;
+        router.batched_response(shard, response, claim, deadline, Admission::Expiring).await
     }
 }
 

@@ -35,7 +35,7 @@ use crate::messages::receipt::Ids;
 use crate::state::Queues;
 use crate::writing::aliases;
 use crate::writing::calls::{SendCall, SendOptions};
-use crate::writing::writer::{Written, write_each};
+use crate::writing::writer::{Written, admission, write_each};
 
 /// A request to send messages to one queue.
 #[derive(Debug, Clone)]
@@ -131,10 +131,10 @@ impl Queues {
         if let (Err(error), Some(position)) = (&started, &position) {
             position.fail(location.topic, error);
         }
-        let awaits_outcome = position.is_some();
+        let admission = admission(position.is_some());
         async move {
             started?;
-            router.batched_response(location.shard, response, claim, deadline, awaits_outcome).await
+            router.batched_response(location.shard, response, claim, deadline, admission).await
         }
     }
 
@@ -347,9 +347,10 @@ impl SendCall {
         time: Range<Instant>,
     ) -> Option<Self> {
         let allowed = match &self.position {
-            _ if !self.claim.take() || self.deadline <= time.start => {
-                Err(queues.node.router.no_leader(location.shard))
-            }
+            _ if !self.claim.take() || self.deadline <= time.start => Err(queues
+                .node
+                .router
+                .unsent_error(location.shard, admission(self.position.is_some()))),
             Some(position) => position.attempt.check(Some(location.topic), position.number),
             None if self.deadline <= time.end => Err(Error::expired(location.shard)),
             None => Ok(()),

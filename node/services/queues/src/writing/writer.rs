@@ -67,6 +67,11 @@ impl PendingWrite {
     }
 }
 
+/// A gateway that retries for its client has no deadline to meet.
+pub(super) fn admission(is_retried: bool) -> Admission {
+    if is_retried { Admission::Queued } else { Admission::Expiring }
+}
+
 impl Queues {
     /// Proposes the writes of `calls` in order, each with its payload.
     pub(crate) fn start_write(
@@ -78,9 +83,7 @@ impl Queues {
     ) -> PendingWrite {
         let deadline = calls.iter().map(|call| call.deadline).max();
         let (deadline, count) = (deadline.unwrap_or_else(Instant::now), writes.len());
-        // A gateway that retries for its client has no deadline to meet.
-        let is_retried = calls.iter().any(|call| call.position.is_some());
-        let admission = if is_retried { Admission::Queued } else { Admission::Expiring };
+        let admission = admission(calls.iter().any(|call| call.position.is_some()));
         let options = ProposeOptions::applied_by(deadline).with_admission(admission);
         if count == 0 || !self.node.supports(FeatureLevel::IDEMPOTENT_PUBLISH) {
             let propose = |(write, payload)| self.write_plain(location, write, payload, options);
