@@ -364,7 +364,7 @@ impl SeedParams {
             Profile::Identity => {
                 Self { work_ms: work_ms(15_000), ..params.with_replaced_disks(node_count) }
             }
-            Profile::Overload => Self { work_ms: work_ms(12_000), ..params.with_overload() },
+            Profile::Overload => Self { work_ms: work_ms(24_000), ..params.with_overload() },
             Profile::Order => {
                 let kind =
                     ["late-followers", "slow-handover", "returning-leader"][seed as usize % 3];

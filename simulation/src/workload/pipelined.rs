@@ -27,6 +27,8 @@ use crate::history::{Call, OpId, OpResponse, Outcome, PartitionName, Producer, R
 
 /// Maximum number of records on one stream.
 const RECORDS_MAX: usize = 60;
+/// The number of records on a stream of the expiring producer.
+const EXPIRING_RECORDS: usize = 150;
 /// The timeout of the expiring producer's other writes, which are stored after the gaps.
 const PATIENT_MS: u32 = 20_000;
 const NO_TIMESTAMP: i64 = -1;
@@ -58,7 +60,10 @@ async fn produce_on_stream(
         LogClient::new(channel).produce_stream(ReceiverStream::new(outgoing)).await
     };
     let Ok(mut responses) = context.direct.call(node, open).await else { return };
-    let (pending, count) = (Pending::default(), rng.random_range(10..=RECORDS_MAX));
+    // A node's first write to a shard enables expiry, which takes seconds during an overload.
+    let (count, pause_ms_max) =
+        if expires { (EXPIRING_RECORDS, 80) } else { (rng.random_range(10..=RECORDS_MAX), 30) };
+    let pending = Pending::default();
     let send = async {
         for _ in 0..count {
             let name = RecordName { client: context.id.0, number: *number };
@@ -66,7 +71,8 @@ async fn produce_on_stream(
             let at = PartitionName { partition: expires.into(), ..target_partition(context) };
             let timeout_ms = match expires {
                 false => 3_000,
-                true if rng.random_bool(0.7) => rng.random_range(10..500),
+                // On a fast link, only the shortest timeouts end before the write is proposed.
+                true if rng.random_bool(0.7) => 500 >> rng.random_range(0..7),
                 true => PATIENT_MS,
             };
             let (op, batch) = invoke(context, &at, session, name, &record::padded(name, 0, rng));
@@ -74,7 +80,7 @@ async fn produce_on_stream(
             if requests.send(request(at, name, batch, timeout_ms)).await.is_err() {
                 break;
             }
-            sleep(Duration::from_millis(rng.random_range(1..30))).await;
+            sleep(Duration::from_millis(rng.random_range(1..pause_ms_max))).await;
         }
     };
     let limit =
