@@ -70,11 +70,6 @@ impl WriteWindow {
         self.in_flight.used() < self.limit
     }
 
-    /// Whether enough is in flight to explain a timeout. Otherwise the shard is stalled.
-    pub(crate) fn is_overloaded(&self) -> bool {
-        self.in_flight.used() >= kontiki_raft::OVERLOAD_BYTES_MIN
-    }
-
     /// Returns the recent latency of writes that wait behind others; zero if there are none.
     pub(crate) fn loaded_latency(&self) -> Duration {
         if self.in_flight.used() == 0 { Duration::ZERO } else { self.loaded_latency }

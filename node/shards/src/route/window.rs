@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_raft::OVERLOAD_BYTES_MIN;
 use kontiki_state::shard::Envelope;
 use kontiki_storage::id::ShardId;
 use tokio::sync::oneshot;
@@ -122,7 +123,9 @@ impl Window {
     /// Returns the error for a proposal whose deadline has passed while it waited for a leader
     /// that has not changed, if an overload explains that.
     pub(super) fn overload_error(&self, admission: Admission) -> Option<Error> {
-        (admission == Admission::Expiring && self.writes.is_overloaded())
+        // An unsent write is no backlog: the leader may not even have accepted the stream.
+        let sent_bytes = || self.sent.values().map(|it| it.request.bytes()).sum::<usize>();
+        (admission == Admission::Expiring && sent_bytes() >= OVERLOAD_BYTES_MIN)
             .then(|| Error::expired(self.shard))
     }
 

@@ -101,7 +101,7 @@ impl Appenders {
             turn.pass_on(chain);
         }
         let error = match queued {
-            Err(_) => Error::leader_timeout(&subject()),
+            Err(_) => service.node.router.unsent_error(replica.id(), Admission::Expiring),
             Ok(Err(_)) => interrupted(),
             Ok(Ok(())) => match timeout_at(deadline, answered).await {
                 Ok(Ok(results)) => return results,

@@ -208,3 +208,15 @@ async fn a_settlement_overtakes_held_writes_and_only_late_expiring_ones_are_drop
     assert_eq!(Vec::from_iter(window.begin_round(true).into_keys()), [1, 3, 4]);
     assert!(!window.is_full());
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_sent_writes_explain_a_timeout() {
+    let mut window = Window::new(ShardId(1), 7);
+    window.begin_round(true);
+    let _caller = offer(&mut window, 0, Admission::Expiring, 5);
+    assert_eq!(window.overload_error(Admission::Expiring), Some(Error::expired(ShardId(1))));
+    assert_eq!(window.overload_error(Admission::Immediate), None);
+
+    window.unsent.extend(window.sent.remove(&1));
+    assert_eq!(window.overload_error(Admission::Expiring), None);
+}
