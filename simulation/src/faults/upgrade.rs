@@ -18,11 +18,13 @@ const SCENARIO_MS: Ms = 14_000;
 /// Plans the steps of a work phase that begins at `from`, and numbers them from `first_number`.
 pub(super) fn plan(params: &SeedParams, from: Ms, first_number: usize) -> Vec<ScheduledFault> {
     let mut rng = SmallRng::seed_from_u64(derive_seed(params.seed, "upgrade times"));
-    let span_ms = match params.profile {
-        _ if params.scenario.is_some() => SCENARIO_MS,
+    let span_ms = if params.scenario.is_some() {
+        SCENARIO_MS
+    } else if params.profile == Profile::Overload {
         // Writes expire only from level 10 on, so the load must outlast the upgrade.
-        Profile::Overload => params.work_ms / 2,
-        _ => params.work_ms,
+        params.work_ms / 2
+    } else {
+        params.work_ms
     };
     let mut draw = |percent| from + span_ms * rng.random_range(percent) / 100;
     let upgrade = &params.upgrade;
