@@ -23,7 +23,7 @@ use crate::grants::Grants;
 struct RestrictedFeed {
     name: String,
     has_wildcards: bool,
-    /// The user whose permissions limit what the feed copies.
+    /// The owner of a feed with wildcards, who must not lose the queue to any topic that matches.
     owner: Option<String>,
     topics: Arc<[Arc<str>]>,
     queue: String,
@@ -131,6 +131,7 @@ fn restricted_feeds(catalog: &Catalog) -> Vec<RestrictedFeed> {
         };
         // A local user does not own the feed of a token with its name.
         let owner = feed.owner.as_ref().filter(|it| !it.roles.iter().any(|it| it == OTHER_USER));
+        let owner = owner.filter(|_| has_wildcards);
         (!topics.is_empty()).then(|| RestrictedFeed {
             name: row.name.clone(),
             has_wildcards,
