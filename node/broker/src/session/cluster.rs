@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use kontiki_access::{Kind, Right};
 use kontiki_cluster::{
-    AddShards, AddedShards, ClusterDescription, DiskSpace, Rebalance, ReplicaState,
+    AddShards, AddedShards, ClusterDescription, DiskSpace, Problem, Rebalance, ReplicaState,
+    permissions_without_user,
 };
 use kontiki_shards::{Error, Options, boxed};
 use kontiki_state::catalog::{AutopilotMode, ReplicaOrder, ReplicaOrders};
@@ -25,6 +26,12 @@ impl Session {
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
         let call = self.caller.start(Verb::DescribeCluster, "")?;
         let mut described = self.cluster.describe().await;
+        // The names would tell a client which token to ask for.
+        if self.client().allowed(Right::Describe, Kind::Access, "") {
+            let problem = self.services.node.catalog.read(permissions_without_user);
+            let since_ms = described.time_ms;
+            described.problems.extend(problem.map(|problem| Problem { since_ms, ..problem }));
+        }
         described.name_damaged_batches(|batch| {
             let kind = if batch.is_queue { Kind::Queue } else { Kind::Topic };
             self.caller.may_see(kind, &batch.topic)

@@ -66,7 +66,9 @@ pub use self::describe::{
     ClusterDescription, CopyDescription, DiskSpace, NodeDescription, ReplicaDescription,
     ReplicaState, ShardDescription,
 };
-pub use self::health::{DamagedBatch, HealthMetrics, Problem, ProblemKind, Resource, Severity};
+pub use self::health::{
+    DamagedBatch, HealthMetrics, Problem, ProblemKind, Resource, Severity, permissions_without_user,
+};
 pub use self::identity::{Identity, IdentityError};
 pub(crate) use self::member_state::MemberState;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions};

@@ -116,6 +116,7 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::TooFewReplicas
         | ProblemKind::MoveBlocked
         | ProblemKind::TooFewShards
+        | ProblemKind::PermissionsWithoutUser
         | ProblemKind::UsersInDoubt
         | ProblemKind::GraceEnded
         | ProblemKind::GracePeriod

@@ -107,6 +107,8 @@ pub enum ProblemKind {
     Leaving,
     /// The cluster has more nodes than data shards, so some nodes lead no writes.
     TooFewShards,
+    /// Virtual host permissions name users that do not exist.
+    PermissionsWithoutUser,
     /// Restored or promoted data is in its grace period.
     GracePeriod,
     /// The cluster's feature level (the version number that enables new behavior) is lower than all
@@ -158,6 +160,7 @@ impl ProblemKind {
             Self::Moving => "moving",
             Self::Leaving => "leaving",
             Self::TooFewShards => "too_few_shards",
+            Self::PermissionsWithoutUser => "permissions_without_user",
             Self::GracePeriod => "grace_period",
             Self::OldFeatureLevel => "old_feature_level",
         }
@@ -203,6 +206,7 @@ impl ProblemKind {
             | Self::Moving
             | Self::Leaving
             | Self::TooFewShards
+            | Self::PermissionsWithoutUser
             | Self::GracePeriod
             | Self::OldFeatureLevel => Severity::Notice,
         }
