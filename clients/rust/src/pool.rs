@@ -25,6 +25,11 @@ const QUARANTINE: Duration = Duration::from_secs(10);
 /// A connection younger than this is not replaced, so that a burst of NOT_LEADER errors causes only
 /// one reconnect.
 const REDIAL_AGE: Duration = Duration::from_secs(1);
+const NO_TLS: &str = "the node does not use TLS";
+/// Added to the errors of a client that did not ask for TLS.
+const IMPLIED_TLS: &str = "credentials for another machine need TLS: enable it on the node and \
+                           trust its CA (--tls-ca), or set KONTIKI_TLS=false (--allow-plain-text) \
+                           to send them unencrypted";
 
 /// The connections of a client.
 #[derive(Debug)]
@@ -53,7 +58,8 @@ impl Pool {
     /// Returns the cached connection to a node, or opens a new one.
     ///
     /// # Errors
-    /// Returns UNAVAILABLE if connecting fails. No request has been sent in that case.
+    /// Returns UNAVAILABLE if connecting fails, or INVALID if a bootstrap node cannot get the
+    /// credentials. No request has been sent in either case.
     pub(crate) async fn get(self: &Arc<Self>, address: &Arc<str>) -> Result<Channel, Error> {
         if let Some(channel) = self.channels().get(address) {
             return Ok(channel.clone());
@@ -64,10 +70,8 @@ impl Pool {
             let message = format!("{address} is unreachable: the node has stopped responding");
             return Err(Error::new(v1::ErrorKind::Unavailable, message));
         }
-        let channel = self.connect(address).await.map_err(|failure| {
-            let message = format!("{address} is unreachable: {}", failure.reason);
-            Error::new(v1::ErrorKind::Unavailable, message)
-        })?;
+        let channel =
+            self.connect(address).await.map_err(|failure| self.explain(address, failure))?;
         let connection = Arc::downgrade(&channel.connection);
         tokio::spawn(watchdog::run(Arc::downgrade(self), address.clone(), connection));
         let mut channels = self.channels();
@@ -80,6 +84,21 @@ impl Pool {
         // If a concurrent caller connected first, use its connection, so that there is only one per
         // node.
         Ok(channels.entry(address.clone()).or_insert(channel).clone())
+    }
+
+    fn explain(&self, address: &str, failure: ConnectFailure) -> Error {
+        let ConnectFailure { reason, is_misconfigured, .. } = failure;
+        let mut message = format!("{address} is unreachable: {reason}");
+        if self.security.implies_tls(address) && (is_misconfigured || failure.is_from_handshake) {
+            message = format!("{message}; {IMPLIED_TLS}");
+            // Calls for a discovered node are retried, because a bootstrap node can forward them.
+            if is_misconfigured && self.options.bootstrap.iter().any(|it| it == address) {
+                return Error::invalid(message);
+            }
+        } else if reason == NO_TLS {
+            message += ": enable it there, or connect without TLS";
+        }
+        Error::new(v1::ErrorKind::Unavailable, message)
     }
 
     /// Removes a broken connection, so that the next call connects anew. If that fails, the caller
@@ -115,7 +134,10 @@ impl Pool {
         let timeout = Duration::from_millis(options.connect_timeout_ms);
         let tasks = Tasks::new();
         let endpoint = (self.security.endpoint(address))
-            .map_err(|error| ConnectFailure::new(&error))?
+            .map_err(|error| ConnectFailure {
+                is_misconfigured: true,
+                ..ConnectFailure::new(&error)
+            })?
             .executor(tasks.clone())
             .connect_timeout(timeout)
             .tcp_nodelay(true)
@@ -130,7 +152,7 @@ impl Pool {
             Ok(Err(error)) => Err(ConnectFailure::new(&error)),
             Err(_) => Err(ConnectFailure {
                 reason: format!("connection timed out after {} ms", timeout.as_millis()),
-                is_closed_by_node: false,
+                ..ConnectFailure::default()
             }),
         }
     }
@@ -141,11 +163,16 @@ impl Pool {
 }
 
 /// A failed connection attempt.
+#[derive(Default)]
 struct ConnectFailure {
     /// The innermost error, which is the informative one ("connection refused").
     reason: String,
     /// The node accepted the connection and closed it during the handshake, so it is running.
     is_closed_by_node: bool,
+    /// The node has closed the connection, or TLS has rejected its response.
+    is_from_handshake: bool,
+    /// A retry cannot help: the node does not use TLS, or the client's settings are unusable.
+    is_misconfigured: bool,
 }
 
 impl ConnectFailure {
@@ -154,20 +181,21 @@ impl ConnectFailure {
         while let Some(source) = innermost.source() {
             innermost = source;
         }
+        let kind = innermost.downcast_ref::<io::Error>().map(io::Error::kind);
         let is_closed_by_node = matches!(
-            innermost.downcast_ref::<io::Error>().map(io::Error::kind),
+            kind,
             Some(
                 io::ErrorKind::UnexpectedEof
                     | io::ErrorKind::ConnectionReset
                     | io::ErrorKind::BrokenPipe
             )
         );
-        let mut reason = innermost.to_string();
+        let is_from_handshake = is_closed_by_node || kind == Some(io::ErrorKind::InvalidData);
+        let reason = innermost.to_string();
         // This is how rustls reports a plaintext response. Tonic does not export the error's type.
-        if reason.contains("InvalidContentType") {
-            reason = "the node does not use TLS: enable it there, or connect without TLS".into();
-        }
-        Self { reason, is_closed_by_node }
+        let is_misconfigured = reason.contains("InvalidContentType");
+        let reason = if is_misconfigured { NO_TLS.to_owned() } else { reason };
+        Self { reason, is_closed_by_node, is_from_handshake, is_misconfigured }
     }
 }
 

@@ -1,6 +1,7 @@
 //! TLS and authentication settings of a client.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -24,7 +25,9 @@ use crate::conversion::Conversion;
 const TOKEN_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// TLS settings and credentials for [`Client::secured`](crate::Client::secured). By default,
-/// connections are unencrypted and unauthenticated.
+/// connections are unencrypted and unauthenticated. A password or token implies TLS for every
+/// address that is not [loopback](Self::is_loopback), unless
+/// [plain text is allowed](Self::allow_plain_text).
 ///
 /// ```no_run
 /// use kontiki_client::{Client, Options, Security};
@@ -39,6 +42,9 @@ const TOKEN_CACHE_TTL: Duration = Duration::from_secs(10);
 pub struct Security {
     tls: Option<ClientTlsConfig>,
     has_authority: bool,
+    has_certificate: bool,
+    /// `None` leaves it to the environment.
+    allows_plain_text: Option<bool>,
     credentials: Credentials,
 }
 
@@ -50,6 +56,17 @@ enum Credentials {
     Header(http::HeaderValue),
     /// A bearer token in a file that another process may rotate.
     TokenFile(Arc<TokenFile>),
+}
+
+impl Credentials {
+    fn header(&self) -> Option<http::HeaderValue> {
+        match self {
+            Self::Anonymous => None,
+            Self::Header(value) => Some(value.clone()),
+            // If the file is unreadable, send no credentials; the node reports the error.
+            Self::TokenFile(file) => file.read().ok(),
+        }
+    }
 }
 
 struct TokenFile {
@@ -69,6 +86,38 @@ impl Security {
     #[must_use]
     pub fn tls() -> Self {
         Self { tls: Some(ClientTlsConfig::new()), ..Self::default() }
+    }
+
+    /// Sets whether a password or token may go to another machine without TLS, for example because
+    /// a service mesh encrypts the connection. This does not turn off any TLS setting.
+    #[must_use]
+    pub fn allow_plain_text(self, allowed: bool) -> Self {
+        Self { allows_plain_text: Some(allowed), ..self }
+    }
+
+    /// Returns the value of [`allow_plain_text`](Self::allow_plain_text). By default, it is true
+    /// only if the environment has `KONTIKI_TLS=false`.
+    #[must_use]
+    pub fn allows_plain_text(&self) -> bool {
+        let is_off = || std::env::var("KONTIKI_TLS").is_ok_and(|value| value == "false");
+        self.allows_plain_text.unwrap_or_else(is_off)
+    }
+
+    /// Whether the host of `host:port` is `localhost` or a loopback address. Other names are not
+    /// resolved, because a later lookup could have another result.
+    #[must_use]
+    pub fn is_loopback(address: &str) -> bool {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host.eq_ignore_ascii_case("localhost") || ip.is_ok_and(|ip| ip.to_canonical().is_loopback())
+    }
+
+    /// Whether the connection to `address` uses TLS only because of the credentials.
+    pub(crate) fn implies_tls(&self, address: &str) -> bool {
+        self.tls.is_none()
+            && !matches!(self.credentials, Credentials::Anonymous)
+            && !Self::is_loopback(address)
+            && !self.allows_plain_text()
     }
 
     fn map_tls(mut self, change: impl FnOnce(ClientTlsConfig) -> ClientTlsConfig) -> Self {
@@ -95,7 +144,8 @@ impl Security {
     /// Sets the PEM-encoded client certificate and private key for mutual TLS.
     #[must_use]
     pub fn certificate(self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
-        self.map_tls(|tls| tls.identity(Identity::from_pem(certificate, key)))
+        let changed = self.map_tls(|tls| tls.identity(Identity::from_pem(certificate, key)));
+        Self { has_certificate: true, ..changed }
     }
 
     /// Like [`certificate`](Self::certificate), but reads the certificate and key from files.
@@ -149,12 +199,27 @@ impl Security {
         Ok(Self { credentials: Credentials::TokenFile(Arc::new(file)), ..self })
     }
 
+    /// Whether there is a password, a token or a client certificate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_login(&self) -> bool {
+        self.has_certificate || !matches!(self.credentials, Credentials::Anonymous)
+    }
+
+    /// Returns the value of the header `authorization` that a call sends.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn authorization(&self) -> Option<String> {
+        Some(self.credentials.header()?.to_str().ok()?.to_owned())
+    }
+
     /// Returns the endpoint of the node at `host:port`.
     pub(crate) fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {
-        let Some(tls) = &self.tls else {
+        let implied = self.implies_tls(address).then(ClientTlsConfig::new);
+        let Some(tls) = self.tls.clone().or(implied) else {
             return Endpoint::from_shared(format!("http://{address}"));
         };
-        let tls = if self.has_authority { tls.clone() } else { tls.clone().with_native_roots() };
+        let tls = if self.has_authority { tls } else { tls.with_native_roots() };
         Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)
     }
 
@@ -247,13 +312,7 @@ impl Service<http::Request<Body>> for Channel {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let value = match &self.credentials {
-            Credentials::Anonymous => None,
-            Credentials::Header(value) => Some(value.clone()),
-            // If the file is unreadable, send no credentials; the node reports the error.
-            Credentials::TokenFile(file) => file.read().ok(),
-        };
-        if let Some(value) = value {
+        if let Some(value) = self.credentials.header() {
             request.headers_mut().insert(http::header::AUTHORIZATION, value);
         }
         self.conversion.apply(request.headers_mut());
@@ -284,6 +343,22 @@ mod tests {
         assert_eq!(value.as_bytes(), b"Basic YW5uOmNvcnJlY3QgaG9yc2U=");
         let shown = format!("{security:?} {value:?}");
         assert!(!shown.contains("correct") && !shown.contains("YW5u"), "{shown}");
+    }
+
+    #[test]
+    fn credentials_imply_tls_beyond_loopback() {
+        let anonymous = Security::default().allow_plain_text(false);
+        let token = anonymous.clone().token("a").expect("the token is valid");
+        for login in [anonymous.clone().password("ann", "correct horse"), token] {
+            for host in ["localhost", "127.0.0.1", "127.8.9.1", "[::1]", "[::ffff:127.0.0.1]"] {
+                assert!(!login.implies_tls(&format!("{host}:1")), "{host}");
+            }
+            for host in ["192.0.2.1", "[2001:db8::1]", "localhost.test", "127.0.0.1.test"] {
+                let address = format!("{host}:1");
+                assert!(login.implies_tls(&address) && !anonymous.implies_tls(&address), "{host}");
+                assert!(!login.clone().allow_plain_text(true).implies_tls(&address), "{host}");
+            }
+        }
     }
 
     #[test]
