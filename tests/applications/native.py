@@ -45,8 +45,9 @@ def build_java(folder: Path) -> None:
 
 
 def build_typescript(folder: Path) -> None:
-    run("npm", "ci", "--no-audit", "--no-fund", cwd=folder, timeout_s=INSTALL_TIMEOUT_S)
-    run("npm", "run", "build", cwd=folder)
+    npm, env = tool("node") / "npm", {"PATH": f"{tool('node')}:{os.environ['PATH']}"}
+    run(npm, "ci", "--no-audit", "--no-fund", env=env, cwd=folder, timeout_s=INSTALL_TIMEOUT_S)
+    run(npm, "run", "build", env=env, cwd=folder)
 
 
 @functools.cache
@@ -70,7 +71,9 @@ def command(language: str, role: str) -> list[Word]:
     if language == "java":
         class_path = f"{folder}/target/classes:{folder}/target/dependency/*"
         return [tool("java") / "java", *JVM, "-cp", class_path, ROLES[role]]
-    return [folder / "bin" / role] if language == "go" else ["node", folder / f"build/{role}.js"]
+    if language == "typescript":
+        return [tool("node") / "node", folder / f"build/{role}.js"]
+    return [folder / "bin" / role]
 
 
 class Lane:
