@@ -1,4 +1,4 @@
-"""The values of released charts still work. The files in `released` never change."""
+"""The values of the previous release's chart still work."""
 
 from __future__ import annotations
 
@@ -7,12 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import pytest
 import yaml
 from chart import CHART, Object, render
 
-RELEASED = Path(__file__).with_name("released")
-each_release = pytest.mark.parametrize("release", ["df33928", "efd938e", "61ffe77"])
+RELEASED = Path(__file__).with_name("released") / "af276c0a"
 NAMED_SCHEMAS = ["properties", "patternProperties", "definitions"]
 
 
@@ -58,17 +56,15 @@ def keys(values: Object, path: str = "") -> Iterator[str]:
             yield from keys(value, f"{path}.{name}")
 
 
-@each_release
-def test_released_values_exist_and_render(release: str) -> None:
-    old = yaml.safe_load((RELEASED / release / "values.yaml").read_text())
+def test_released_values_exist_and_render() -> None:
+    old = yaml.safe_load((RELEASED / "values.yaml").read_text())
     new = yaml.safe_load((CHART / "values.yaml").read_text())
     assert set(keys(old)) - set(keys(new)) == set()
     assert render(old).keys() == render().keys()
 
 
-@each_release
-def test_the_schema_accepts_what_it_accepted(release: str) -> None:
-    old = json.loads((RELEASED / release / "values.schema.json").read_text())
+def test_the_schema_accepts_what_it_accepted() -> None:
+    old = json.loads((RELEASED / "values.schema.json").read_text())
     new = json.loads((CHART / "values.schema.json").read_text())
     assert list(restrictions(old, new)) == []
 

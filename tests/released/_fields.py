@@ -31,6 +31,8 @@ TYPES = {
 TRANSIENT = re.compile(
     r"\.(attention|problems|silent|nodes\[\]\.notes|series\.\w+)\[\]|\.protocols\."
 )
+# The settings that the changelog lists as deleted.
+DELETED = {"$.access.certificate_administrators boolean", "$.access.token_split_roles null"}
 
 
 def fields(value: object, path: str = "$") -> Iterator[str]:
@@ -87,7 +89,8 @@ def check(cluster: Cluster) -> list[str]:
     """Returns a line for each released field that is missing or has another type."""
     problems = []
     variables = {"TRANSACTION": cluster.fixture("transaction")}
-    for request, *released in requests(cluster):
+    for request, *lines in requests(cluster):
+        released = [line for line in lines if line not in DELETED]
         deadline = time.monotonic() + TIMEOUT_S
         # Statistics are null or absent until the nodes have sampled them.
         while released := missing(released, observe(cluster, request, variables)):

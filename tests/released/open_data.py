@@ -39,6 +39,8 @@ RELEASES = {
     "efd938e-encrypted": 9,
     "61ffe77": 10,
     "61ffe77-encrypted": 10,
+    "af276c0a": 11,
+    "af276c0a-encrypted": 11,
 }
 # The feature level that the steps of a module need.
 MODULE_LEVELS = {_level8.__name__: 8, _level10.__name__: 10}

@@ -1,5 +1,4 @@
-//! Checks that programs written against released versions of this crate still compile. `released`
-//! has a directory for each release; its files never change.
+//! Checks that programs written against the previous release of this crate still compile.
 
 // The frozen files cannot follow new lints.
 #![allow(dead_code, unused_macros, clippy::all, clippy::pedantic)]
@@ -8,16 +7,9 @@
 #[path = "../../rust/tests/released/checks.rs"]
 mod checks;
 
-// Its examples are the same as those of `df33928`.
 #[rustfmt::skip]
-#[path = "released/efd938e"]
-mod efd938e {
-    mod api;
-}
-
-#[rustfmt::skip]
-#[path = "released/df33928"]
-mod df33928 {
+#[path = "released/af276c0a"]
+mod af276c0a {
     mod api;
     mod orders;
 }

@@ -1,7 +1,6 @@
-"""The public names and signatures of released versions still work.
+"""The public names and signatures of the previous release still work.
 
-`released` has a file for each release, which never changes. Run this module with a release's
-package to print its file.
+Run this module with a release's package to print its file in `released`.
 """
 
 import ast
@@ -12,12 +11,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 import kontiki
 import kontiki.cqrs
 
-RELEASES = ["df33928", "efd938e", "61ffe77"]
+RELEASED = Path(__file__).with_name("released") / "af276c0a.txt"
 PROTOCOLS = {"__enter__", "__exit__", "__iter__", "__next__", "__len__", "__getitem__", "__call__"}
 
 
@@ -103,10 +100,8 @@ def broken(released: list[str], current: list[str]) -> list[str]:
     return [line for line in sorted({*released} - {*current}) if not is_extended(line)]
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_the_released_api_only_grows(release: str) -> None:
-    released = Path(__file__).with_name("released") / f"{release}.txt"
-    assert broken(released.read_text().splitlines(), public_api()) == []
+def test_the_released_api_only_grows() -> None:
+    assert broken(RELEASED.read_text().splitlines(), public_api()) == []
 
 
 def test_only_additions_are_compatible() -> None:

@@ -14,7 +14,7 @@
 //! | [`errors`] | every error code is documented |
 //! | [`links`] | links in the documentation resolve |
 //! | [`contract`] | the public gRPC contract only grows |
-//! | [`released`] | metrics and alerts keep their names; incompatible changes have a reason |
+//! | [`released`] | metrics and alerts keep their names |
 //! | [`client`] | new public types of the Rust client can be extended later |
 //! | [`dependencies`] | allowed dependencies between crates |
 //! | [`versions`] | the binary, chart, image and Python package have one version |

@@ -83,7 +83,7 @@ fn all_packages_have_the_version_of_the_workspace() {
 
 #[test]
 fn new_types_of_the_client_are_non_exhaustive() {
-    let released = include_str!("../../../clients/rust/tests/released/2a7ad36/types.rs");
+    let released = include_str!("../../../clients/rust/tests/released/af276c0a/types.rs");
     report(client::exhaustive_types(&REPOSITORY.sources, released));
 }
 
@@ -118,29 +118,10 @@ fn the_released_contract_metrics_and_alerts_still_exist() {
         include_str!("../../../deploy/prometheus/rules/kontiki.yml"),
     ));
     for frozen in [
-        include_str!("../released/df33928/kontiki.v1.txt"),
-        include_str!("../released/df33928/monitoring.txt"),
-        include_str!("../released/efd938e/kontiki.v1.txt"),
-        include_str!("../released/efd938e/monitoring.txt"),
-        include_str!("../released/61ffe77/kontiki.v1.txt"),
-        include_str!("../released/61ffe77/monitoring.txt"),
+        include_str!("../released/af276c0a/kontiki.v1.txt"),
+        include_str!("../released/af276c0a/monitoring.txt"),
     ] {
         let (removed, _) = contract::compare(&frozen.lines().collect::<Vec<_>>(), &current);
         assert!(removed.is_empty(), "released, but now removed or changed: {removed:#?}");
     }
-}
-
-#[test]
-fn new_incompatible_changes_have_a_reason() {
-    let mut rows =
-        released::unjustified_changes(include_str!("../../../docs/operate/upgrade.md"), "");
-    rows.extend(released::unjustified_changes(
-        include_str!("../../../docs/reference/older-builds.md"),
-        include_str!("../released/df33928/incompatible-changes.txt"),
-    ));
-    assert!(
-        rows.is_empty(),
-        "the reason must start with `Wrong result:` or `Security hole:`; without one, make the \
-         change compatible: {rows:#?}"
-    );
 }

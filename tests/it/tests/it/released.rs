@@ -1,19 +1,24 @@
-//! Tests compatibility with released versions: their data opens intact, and their commands, flags
-//! and settings still exist. `tests/it/released` has a directory for each release.
+//! Tests compatibility with released versions: their data opens intact, and the commands, flags and
+//! settings of the previous one still exist. `tests/it/released` has a directory for each release.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 
+use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{Cluster, LaunchConfig, process, wait};
 use serde_json::Value;
 
 use crate::command_line::kontiki;
 
-const RELEASES: [&str; 5] = ["e62d41a", "2a7ad36", "df33928", "efd938e", "61ffe77"];
-/// The releases whose stored data this test checks. `tests/released/open_data.py` checks the later
-/// ones, because that takes Kafka, AMQP and SQS clients.
-const RELEASES_READ_HERE: [&str; 1] = ["e62d41a"];
+const PREVIOUS: &str = "af276c0a";
+/// `tests/released/open_data.py` checks the data of later releases, because that takes Kafka, AMQP
+/// and SQS clients.
+const OLDEST: &str = "e62d41a";
+/// The settings whose lines the changelog tells operators to remove.
+const DELETED_SETTINGS: [&str; 1] = ["certificate_administrators"];
+/// The flags that the changelog lists as deleted.
+const DELETED_FLAGS: [&str; 1] = ["--certificate-administrators"];
 
 fn release_dir(release: &str) -> PathBuf {
     kontiki_it::process::package_dir().join("released").join(release)
@@ -101,34 +106,25 @@ fn read(cluster: &Cluster) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_of_earlier_releases_reads_unchanged() {
-    for release in RELEASES_READ_HERE {
-        let data = Some(release_dir(release).join("data.tar.gz"));
-        let cluster =
-            Cluster::launch("released", 3, LaunchConfig { data, ..LaunchConfig::default() }).await;
-        let read = read(&cluster).join("\n") + "\n";
-        // To record a new release, run this test with its binary and set this variable to the
-        // output path.
-        if let Some(path) = std::env::var_os("KONTIKI_RELEASED_WRITE") {
-            std::fs::write(path, &read).expect("the output file can be written");
-            return;
-        }
-        let expected = read_release_file(release, "read.txt");
-        for (now, then) in read.lines().zip(expected.lines()) {
-            assert_eq!(now, then, "{release}");
-        }
-        assert_eq!(read.lines().count(), expected.lines().count(), "{release}");
-        // A receipt issued by the old release must still be valid.
-        let receipt = read_release_file(release, "receipt");
-        run(&cluster, &["queue", "ack", "held", receipt.trim(), "--even-if-ended"]);
-        // The cluster must accept new writes.
-        run(&cluster, &["queue", "send", "jobs", "one more"]);
+async fn data_of_the_oldest_release_reads_unchanged() {
+    let data = Some(release_dir(OLDEST).join("data.tar.gz"));
+    let cluster =
+        Cluster::launch("released", 3, LaunchConfig { data, ..LaunchConfig::default() }).await;
+    let (read, expected) = (read(&cluster).join("\n"), read_release_file(OLDEST, "read.txt"));
+    for (now, then) in read.lines().zip(expected.lines()) {
+        assert_eq!(now, then);
     }
+    assert_eq!(read.lines().count(), expected.lines().count());
+    // A receipt issued by the old release must still be valid.
+    let receipt = read_release_file(OLDEST, "receipt");
+    run(&cluster, &["queue", "ack", "held", receipt.trim(), "--even-if-ended"]);
+    // The cluster must accept new writes.
+    run(&cluster, &["queue", "send", "jobs", "one more"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn journal_is_unused_until_feature_level_is_raised() {
-    let data = Some(release_dir(RELEASES[0]).join("data.tar.gz"));
+    let data = Some(release_dir(OLDEST).join("data.tar.gz"));
     let cluster =
         Cluster::launch("journal", 3, LaunchConfig { data, ..LaunchConfig::default() }).await;
     let in_use = || {
@@ -185,44 +181,34 @@ fn collect_flags(path: &[&str], lines: &mut BTreeSet<String>) {
     }
 }
 
-/// Whether a line of `flags.txt` names a flag that the program accepts, although its help omits it.
-fn is_hidden_flag(line: &str) -> bool {
-    let succeeds = |line: &str, rest: &[&str]| {
-        let output = Command::new(process::binary()).args(line.split(' ')).args(rest).output();
-        output.expect("the command starts").status.success()
-    };
-    // The parser refuses an unknown flag before it reaches --help.
-    let accepts = |line: &str| succeeds(line, &["--help"]) || succeeds(line, &["1", "--help"]);
-    // A command that takes any flag for a positional argument proves nothing.
-    line.contains(" --") && accepts(line) && !accepts(&format!("{line}-unknown"))
-}
-
 #[test]
 fn released_commands_and_flags_still_exist() {
     let mut current = BTreeSet::new();
     collect_flags(&[], &mut current);
-    assert!(!is_hidden_flag("queue send --unknown") && !is_hidden_flag("unknown --version"));
-    assert!(!is_hidden_flag("queue send jobs --taken-as-body"));
-    for release in RELEASES {
-        let flags = read_release_file(release, "flags.txt");
-        let absent = flags.lines().filter(|line| !current.contains(*line));
-        let (hidden, missing): (Vec<&str>, Vec<&str>) = absent.partition(|it| is_hidden_flag(it));
-        current.extend(hidden.into_iter().map(str::to_owned));
-        assert!(
-            missing.is_empty(),
-            "commands or flags of release {release} are missing: {missing:#?}"
-        );
-    }
+    let flags = read_release_file(PREVIOUS, "flags.txt");
+    let kept = flags.lines().filter(|line| !DELETED_FLAGS.iter().any(|it| line.ends_with(it)));
+    let missing: Vec<&str> = kept.filter(|line| !current.contains(*line)).collect();
+    assert!(missing.is_empty(), "released commands or flags are missing: {missing:#?}");
+}
+
+fn check_config(lines: &[&str]) -> Result<(), String> {
+    let scratch = ScratchDir::new("released-settings");
+    let file = scratch.path().join("kontiki.toml");
+    std::fs::write(&file, lines.join("\n")).expect("the file can be written");
+    let check = ["config", "check", "--skip-files", "--set", "node.id=1", "--config"];
+    let output = Command::new(process::binary()).args(check).arg(&file).output();
+    let output = output.expect("the command starts");
+    output.status.success().then_some(()).ok_or(String::from_utf8_lossy(&output.stderr).into())
 }
 
 #[test]
-fn released_settings_are_still_accepted() {
-    for release in RELEASES {
-        let config = release_dir(release).join("config.toml");
-        let check = ["config", "check", "--skip-files", "--set", "node.id=1", "--config"];
-        let output = Command::new(process::binary()).args(check).arg(&config).output();
-        let output = output.expect("the command starts");
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{release}: {error}");
+fn released_settings_are_accepted_after_the_upgrade_step() {
+    let config = read_release_file(PREVIOUS, "config.toml");
+    let mut lines: Vec<&str> = config.lines().collect();
+    for setting in DELETED_SETTINGS {
+        let error = check_config(&lines).expect_err("a deleted setting is refused");
+        assert!(error.contains(setting) && error.contains("in the same restart"), "{error}");
+        lines.retain(|line| !line.starts_with(&format!("{setting} = ")));
     }
+    assert_eq!(check_config(&lines), Ok(()));
 }

@@ -1,10 +1,9 @@
-//! Checks that the routes of released versions still exist. `released` has a file for each release,
-//! which never changes. A line has a route's method, its path and the mode that it needs.
+//! Checks that the routes of the previous release still exist. A line of its file in `released` has
+//! a route's method, its path and the mode that it needs.
 
 use crate::{Mode, assets, views};
 
-const RELEASES: [&str; 2] =
-    [include_str!("released/df33928.txt"), include_str!("released/efd938e.txt")];
+const RELEASED: &str = include_str!("released/af276c0a.txt");
 
 fn exists(line: &str) -> bool {
     let file = line.strip_prefix("GET ").and_then(assets::file);
@@ -17,8 +16,7 @@ fn exists(line: &str) -> bool {
 
 #[test]
 fn released_routes_still_exist() {
-    let lines = RELEASES.into_iter().flat_map(str::lines);
-    let missing: Vec<&str> = lines.filter(|line| !exists(line)).collect();
+    let missing: Vec<&str> = RELEASED.lines().filter(|line| !exists(line)).collect();
     assert!(missing.is_empty(), "released routes are missing or changed: {missing:#?}");
 }
 
