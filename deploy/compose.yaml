@@ -9,7 +9,7 @@
 name: kontiki
 
 x-node: &node
-  image: kontiki:0.3.0
+  image: kontiki:0.4.0
   build:
     context: ..
     dockerfile: deploy/Containerfile

@@ -38,14 +38,14 @@ def build_time() -> int:
 
 
 def tar(folder: Path, prefix: str = "", owners: Owners | None = None) -> bytes:
-    """Archives a directory's content. The paths in `owners` and their content are not root's."""
+    """Archives a directory's content. The content of the paths in `owners` is not root's."""
 
     def normalize(entry: tarfile.TarInfo) -> tarfile.TarInfo:
         entry.uid = entry.gid = 0
         entry.uname = entry.gname = ""
         entry.mtime = build_time()
         for path, owner in (owners or {}).items():
-            if Path("/", entry.name).is_relative_to(path):
+            if Path(path) in Path("/", entry.name).parents:
                 entry.uid, entry.gid = owner
         return entry
 
@@ -61,7 +61,7 @@ def compress(data: bytes) -> bytes:
 
 
 def last_stage(containerfile: str) -> tuple[Json, Owners]:
-    """Returns the image's configuration, and the owners of its directories."""
+    """Returns the image's configuration, and the owners of its directories' content."""
     _, found, stage = containerfile.replace("\\\n", "").partition("\nFROM scratch\n")
     config: Json = {}
     owners = {}

@@ -1,4 +1,4 @@
-"""A minimal container engine: the image's files in namespaces, behind ports that nftables maps."""
+"""A minimal container engine: Buildah's image in namespaces, behind ports that nftables maps."""
 
 import itertools
 import json
@@ -35,6 +35,22 @@ def instruction(name: str) -> str:
     return " ".join(re.findall(rf"^{name} (.*)", stage, re.MULTILINE))
 
 
+def build_image(directory: Path) -> str:
+    """Builds the Containerfile's last stage around the binary, and returns its root directory."""
+    storage = directory / "storage.conf"
+    storage.write_text(
+        f'[storage]\ndriver = "vfs"\ngraphroot = "{directory}/root"\nrunroot = "{directory}/run"\n'
+    )
+    variables = {"CONTAINERS_STORAGE_CONF": str(storage), "BUILDAH_ISOLATION": "chroot"}
+
+    def output(*command: str | Path) -> str:
+        env = os.environ | variables | {"KONTIKI_BIN": str(KONTIKI)}
+        return subprocess.check_output(command, env=env, text=True).strip()
+
+    output(ROOT / "scripts/image", "localhost/tested")
+    return output("buildah", "mount", output("buildah", "from", "--pull-never", "localhost/tested"))
+
+
 class Engine:
     """The calling thread becomes the host."""
 
@@ -43,7 +59,7 @@ class Engine:
         self.containers: list[Container] = []
         self.numbers = itertools.count(1)
         self.free_ports = random.sample(range(20_000, 30_000), 1_000)
-        run(ROOT / "scripts/image-files", KONTIKI, directory / "image")
+        self.image = build_image(directory)
         run("nft", FIREWALL)
         Path("/proc/sys/net/ipv4/conf/switch/route_localnet").write_text("1")
 
@@ -68,10 +84,9 @@ class Container:
         self.variables += [f"{name}={value}" for name, value in (variables or {}).items()]
         self.root = engine.directory / f"container-{next(engine.numbers)}"
         self.output = self.root.with_suffix(".log")
-        shutil.copytree(engine.directory / "image", self.root, copy_function=os.link)
-        shutil.chown(self.root / "var/lib/kontiki", *map(int, instruction("USER").split(":")))
+        run("cp", "--archive", "--link", engine.image, self.root)
         for name in "proc", "dev":
-            (self.root / name).mkdir()
+            (self.root / name).mkdir(exist_ok=True)
         (self.root / "dev/null").touch()
 
     def mount(self, source: Path | str, target: str) -> None:
