@@ -105,6 +105,7 @@ def test_the_package_and_the_tarball_have_what_a_machine_needs(
     root = tmp_path / "deb"
     run("dpkg-deb", "--raw-extract", release / DEB, root)
     run("tar", "-C", tmp_path, "-xzf", release / f"{NAME}.tar.gz")
+    (root / "usr/share/kontiki/kontiki.toml").rename(root / "etc/kontiki/kontiki.toml")
     run("diff", "-r", "--exclude=DEBIAN", root, tmp_path / f"kontiki-{VERSION}")
     program = root / "usr/bin/kontiki"
     assert run(program, "version", KONTIKI_PROGRAM=KONTIKI).startswith(f"kontiki {VERSION} ")
