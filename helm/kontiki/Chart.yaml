@@ -2,6 +2,6 @@ apiVersion: v2
 name: kontiki
 description: A replicated log and message queue
 type: application
-version: 0.3.0
-appVersion: 0.3.0
+version: 0.4.0
+appVersion: 0.4.0
 keywords: [queue, log, messaging, raft]

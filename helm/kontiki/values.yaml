@@ -57,8 +57,6 @@ tls:
   secretName: ""
   # A cert-manager issuer, instead of secretName. Example: {kind: ClusterIssuer, name: internal}.
   # If neither is set, the chart generates a CA and a certificate, and keeps them across upgrades.
-  # With either, administrators cannot log in with client certificates
-  # (see docs/reference/kubernetes.md).
   issuerRef: {}
   # Name of an existing Secret whose ca.crt replaces that of the certificate's Secret. While you
   # change the CA, it has the old and the new one (see docs/reference/kubernetes.md).
@@ -163,6 +161,9 @@ monitoring:
   labels: {}
   # URL of the directory with the runbooks. Without it, alerts and panels have no links.
   runbookUrl: ""
+  # Name of an existing Secret whose entry `token` is the bearer token for scraping, also without
+  # `enabled`. Default: the chart generates a Secret and keeps it across upgrades.
+  secretName: ""
 
 # Scheduled backups, to either s3Url or claimName.
 backup:
@@ -188,6 +189,8 @@ backup:
   # Name of an existing Secret whose entry `keys` encrypts the backups. Default:
   # encryption.secretName, if that is set.
   keySecretName: ""
+  # Whether encrypted nodes may be backed up without a key, because the store encrypts the backups.
+  allowUnencrypted: false
   # Age of the last backup at which the alert KontikiBackupOld fires; must exceed the interval of
   # the schedule. "": no alert. This is a node setting, so a change triggers a rolling restart.
   alertAfter: 26h
@@ -221,8 +224,8 @@ apply:
   file: ""
   # Instead of `file`: an existing ConfigMap with definitions.toml and the schema files it names.
   configMapName: ""
-  # Whether to delete the objects that the file does not define. Unless the file names an owner,
-  # these include those of clients.
+  # Whether to delete the objects of the file's owner that it no longer defines. The default owner
+  # is the release name.
   prune: false
   # With `prune`: delete only names with this prefix, and only these kinds, such as [binding, rule].
   prefix: ""

@@ -35,14 +35,22 @@ from kube import (
     use_context,
     wait_until,
 )
+from metrics import check_metrics
 from native_load import BOTH_AUTHORITIES, USER, NativeLoad
 from protocol_load import Access, ProtocolLoad, check_stored
 
-RELEASED_COMMIT = "61ffe77"
+RELEASED_COMMIT = "af276c0a"
 NAMES = PRIMARY, RESTORED, STANDBY = "kontiki", "kontiki-restored", "kontiki-standby"
 MISSPELLED = r"settings.telemetry\.log_level=debug"
 BACKUP = "backup.enabled=true", "backup.claimName=backups", "backup.keySecretName=backup-key"
-OWN_SECRETS = "tls.secretName=own-tls", "access.secretName=own-access"
+OWN_SECRETS = (
+    "tls.secretName=own-tls",
+    "access.secretName=own-access",
+    "monitoring.secretName=token",
+)
+# A setting that only the released version has.
+DELETED = r"settings.access\.certificate_administrators"
+LINK_PATH = "/etc/kontiki/link/links.toml"
 LINK_FILE = f"""
 [standby.north]
 store = "/backups/standby"
@@ -103,7 +111,7 @@ class Scenario:
                 root, archive = CHART.parents[1], self.folder / "released.tar"
                 run("git", "-C", root, "archive", "-o", archive, RELEASED_COMMIT, "helm", "deploy")
                 run("tar", "-C", self.folder, "-xf", archive)
-                old = image_values(self.released_image)
+                old = *image_values(self.released_image), f"{DELETED}=false"
                 self.primary.helm("install", *old, chart=self.folder / "helm/kontiki")
             else:
                 self.primary.helm("install")
@@ -113,6 +121,7 @@ class Scenario:
         apply("Secret", BOTH_AUTHORITIES, stringData={"ca.crt": both})
         login = {"username": "root", "password": self.password, "peer-secret": secrets.token_hex()}
         apply("Secret", "own-access", stringData=login | {"administrator": f"root:{self.password}"})
+        apply("Secret", "token", stringData={"token": secrets.token_hex()})
         access.ca_file = self.folder / "both.crt"
         access.ca_file.write_text(both)
         access.user = USER
@@ -120,18 +129,32 @@ class Scenario:
 
     def upgrade(self) -> None:
         it, first = self.primary, self.primary.revision()
+        new = *self.image, f"{DELETED}=null"
+        if self.released_image:
+            with self.step("refuse the old image and a deleted setting"):
+                refused("set image.tag", lambda: it.helm("upgrade", "image.tag=0.3.0"))
+                refused("in the same upgrade", lambda: it.helm("upgrade", *self.image))
         with self.step("refuse a misspelled setting"):
             before = {pod["metadata"]["uid"] for pod in it.pods().values()}
-            refused(f"{PRIMARY}-check", lambda: it.helm("upgrade", *self.image, MISSPELLED))
+            refused(f"{PRIMARY}-check", lambda: it.helm("upgrade", *new, MISSPELLED))
             require("log_level" in kubectl("logs", f"job/{PRIMARY}-check"), "no reason is given")
             after = {pod["metadata"]["uid"] for pod in it.pods().values()}
             require(before == after, "a pod was replaced")
         with self.step("force it, and kill an old pod"):
-            it.helm("upgrade", *self.image, MISSPELLED, "--no-hooks")
+            it.helm("upgrade", *new, MISSPELLED, "--no-hooks")
             wait_until("a pod fails", lambda: any(map(restarts, it.pods().values())))
             kubectl("delete", "pod", f"{PRIMARY}-0", "--grace-period=1")
             wait_until("two pods are ready", lambda: sum(map(is_ready, it.pods().values())) == 2)
         with self.step("roll back"):
+            it.roll_back(first)
+            it.wait_healthy(3)
+        with self.step("upgrade, and apply a file meanwhile"):
+            apply("ConfigMap", "mine", data={"definitions.toml": '[[queue]]\nname = "applied"\n'})
+            it.helm("upgrade", *new, "apply.enabled=true", "apply.configMapName=mine")
+            it.wait_healthy(3)
+            it.kontiki("queue", "describe", "applied")
+            token = secret_entry(f"{PRIMARY}-metrics", "token")
+        with self.step("roll back all nodes"):
             it.roll_back(first)
             it.wait_healthy(3)
         with self.step("upgrade, and schedule backups"):
@@ -140,9 +163,12 @@ class Scenario:
             size = {"requests": {"storage": "1Gi"}}
             spec = {"accessModes": ["ReadWriteOnce"], "resources": size}
             apply("PersistentVolumeClaim", "backups", spec=spec)
-            it.helm("upgrade", *self.image, *BACKUP)
+            it.helm("upgrade", *new, *BACKUP)
             it.wait_healthy(3)
             it.kontiki("cluster", "raise-feature-level")
+        with self.step("scrape the nodes"):
+            for pod in it.pods():
+                check_metrics(pod, 9642, token, self.folder / "both.crt")
 
     def change_authority(self) -> None:
         it = self.primary
@@ -257,13 +283,15 @@ class Scenario:
                 kubectl("diff", "-f", "-", stdin=rendered(LINK_FILE))
             with self.step("keep the link that can connect"):
                 (working,) = it.pods("link")
+                check_metrics(working, 9690, secret_entry("token", "token"), access.ca_file)
+                kubectl("exec", working, "--", "kontiki", "link", "status", LINK_PATH)
                 kubectl("apply", "-f", "-", stdin=rendered(LINK_FILE.replace(":9640", ":9")))
                 status = "rollout", "status", f"deployment/{STANDBY}-link", "--timeout=25s"
                 refused("timed out", lambda: kubectl(*status))
                 require(is_ready(it.pods("link")[working]), "the working link was replaced")
             self.load = None
             with self.step("switch to the standby"):
-                promote = "link", "promote", "/etc/kontiki/link/links.toml", "--planned"
+                promote = "link", "promote", LINK_PATH, "--planned"
                 kubectl("exec", working, "--", "kontiki", *promote)
                 load.ended.set()
                 time.sleep(1)

@@ -17,7 +17,7 @@ def test_the_job_applies_the_file_as_administrator_and_restarts_no_node() -> Non
     [container] = pod["containers"]
     [mount] = [it for it in container["volumeMounts"] if it["name"] == "apply"]
     path = f"{mount['mountPath']}/definitions.toml"
-    assert container["args"] == ["apply", path, "--timeout=10min"]
+    assert container["args"] == ["apply", path, "--timeout=10min", "--default-owner=kontiki"]
     assert {"name": "apply", "configMap": {"name": "kontiki-apply"}} in pod["volumes"]
     [other] = plain["Job/kontiki-scale-out"]["spec"]["template"]["spec"]["containers"]
     assert container["env"] == other["env"]
@@ -32,7 +32,7 @@ def test_the_job_deletes_as_asked_and_reads_an_existing_config_map() -> None:
     pod = objects["Job/kontiki-apply"]["spec"]["template"]["spec"]
     assert {"name": "apply", "configMap": {"name": "mine"}} in pod["volumes"]
     flags = ["--prune", "--prefix=a.", "--kind=queue,feed", "--allow-data-loss"]
-    assert pod["containers"][0]["args"][3:] == flags
+    assert pod["containers"][0]["args"][4:] == flags
     other = render({"apply": apply | {"allowDataLossInRevision": 2}})
     assert flags[-1] not in str(other)
 

@@ -82,12 +82,6 @@ def test_the_console_allows_the_services_and_given_hosts(tmp_path: Path) -> None
     }
 
 
-def test_the_defaults_have_no_console_setting_that_an_older_image_rejects() -> None:
-    objects = render()
-    assert "console" not in objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
-    assert not [each for each in objects.node["env"] if "CONSOLE__" in each["name"]]
-
-
 def run_in_pod(objects: Objects, tmp_path: Path, *words: str) -> subprocess.CompletedProcess[str]:
     """Runs a command with the configuration file and the variables of a node."""
     config = objects["ConfigMap/" + objects_name(objects)]["data"]
@@ -146,7 +140,7 @@ def test_what_was_generated_stays(tmp_path: Path) -> None:
 
     first = upgrade({})
     second = upgrade(first, replicas=5)
-    for name in ["tls", "authority", "access"]:
+    for name in ["tls", "authority", "access", "metrics"]:
         assert data(first, name) == data(second, name)
         assert (
             first[f"Secret/kontiki-{name}"]["metadata"]["annotations"]["helm.sh/resource-policy"]

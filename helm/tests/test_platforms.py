@@ -276,26 +276,6 @@ def test_argo_cd_renders_the_same_objects_twice_and_runs_no_hook() -> None:
         assert "install" not in hooks and "upgrade" not in hooks
 
 
-@pytest.mark.parametrize(
-    ("tls", "given", "allowed"),
-    [
-        ({}, {}, True),
-        ({}, {"access.certificate_administrators": False}, False),
-        ({"issuerRef": {"kind": "ClusterIssuer", "name": "company"}}, {}, False),
-        ({"secretName": "own"}, {}, False),
-        ({"secretName": "own"}, {"access.certificate_administrators": True}, True),
-    ],
-)
-def test_a_shared_ca_cannot_name_administrators(
-    tls: Object, given: Object, allowed: bool, tmp_path: Path
-) -> None:
-    objects = render({"tls": tls, "settings": given})
-    # An older image would reject the setting in the file.
-    assert ("certificate_administrators" in settings(objects)["access"]) == bool(given)
-    access = effective(objects, tmp_path)["access"]
-    assert access["certificate_administrators"] is allowed
-
-
 def test_backups_go_to_s3_and_set_the_threshold_of_the_alert(tmp_path: Path) -> None:
     assert not [name for name in render() if name.startswith("CronJob/")]
     backup = {"enabled": True, "s3Url": "s3://bucket/a", "secretName": "s3"}

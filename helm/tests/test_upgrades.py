@@ -136,5 +136,5 @@ def test_another_secret_with_the_same_authority_or_peer_secret_is_accepted(
 
 
 def test_supplied_secrets_make_the_rendering_repeatable() -> None:
-    values = {"tls": {"secretName": "tls"}, "access": {"secretName": "access"}}
+    values = {it: {"secretName": it} for it in ("tls", "access", "monitoring")}
     assert render(values) == render(values)

@@ -89,13 +89,6 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{ ternary (.Values.tls.plainText | default "refused") "only" .Values.tls.enabled }}
 {{- end }}
 
-{{/* Whether to assume that others can get certificates with any name from the CA. True unless the
-chart generated the CA, or the settings decide. */}}
-{{- define "kontiki.tls.shared" -}}
-{{- $decided := kindIs "bool" (get .Values.settings "access.certificate_administrators") }}
-{{- if and .Values.tls.enabled (or .Values.tls.issuerRef .Values.tls.secretName .Values.tls.caSecretName) (not $decided) }}yes{{ end }}
-{{- end }}
-
 {{/* Whether the access Secret is mounted: credentials for the `kontiki` CLI, and the secret that
 authenticates peers. Also mounted with TLS alone, so that a rolling restart can enable
 authentication later. */}}
@@ -114,4 +107,9 @@ authentication later. */}}
 
 {{- define "kontiki.access.secret" -}}
 {{ .Values.access.secretName | default (printf "%s-access" (include "kontiki.name" .)) }}
+{{- end }}
+
+{{/* The Secret whose entry `token` permits scraping the metrics of nodes and links. */}}
+{{- define "kontiki.metrics.secret" -}}
+{{ .Values.monitoring.secretName | default (printf "%s-metrics" (include "kontiki.name" .)) }}
 {{- end }}

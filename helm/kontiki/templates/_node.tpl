@@ -31,6 +31,9 @@ volumes:
   - name: config
     {{- include "kontiki.configFile" "kontiki.toml" | nindent 4 }}
   {{- include "kontiki.secrets.volumes" . | nindent 2 }}
+  {{- if .Values.access.enabled }}
+  - {{- include "kontiki.metrics.volume" . | nindent 4 }}
+  {{- end }}
   {{- with (.Values.encryption | default dict).secretName }}
   - name: encryption
     secret:
@@ -61,14 +64,8 @@ env:
     value: {{ $own }}:9641
   - name: KONTIKI_CLIENT_ADVERTISE
     value: {{ $own }}:9640
-  # Not in kontiki.toml: an older image rejects an unknown setting, but ignores this variable.
   - name: KONTIKI_CONSOLE_HOSTS
     value: {{ include "kontiki.console.hosts" . | quote }}
-  {{- if include "kontiki.tls.shared" . }}
-  # Not in kontiki.toml, for the same reason.
-  - name: KONTIKI_CERTIFICATE_ADMINISTRATORS
-    value: "false"
-  {{- end }}
   - name: KONTIKI_INITIAL_MEMBERS
     valueFrom:
       configMapKeyRef:
@@ -147,9 +144,8 @@ lifecycle:
       # The command reports the problems that it waits on, and times out well before the grace
       # period ends. The node transfers its leaderships itself when it receives SIGTERM.
       # Uses loopback, because an uninstall deletes the nodes' DNS names first. A removed node has
-      # closed its port and need not wait, but the image of another version may lack that flag.
-      command: [kontiki, cluster, health, --wait, "{{ int .Values.stopWaitSeconds }}s", --timeout, "5", "--bootstrap=127.0.0.1:9640"
-        {{- if hasSuffix (printf ":%s" .Chart.AppVersion) (include "kontiki.image" .) }}, "--unless-closed=127.0.0.1:9640"{{ end }}
+      # closed its port and need not wait.
+      command: [kontiki, cluster, health, --wait, "{{ int .Values.stopWaitSeconds }}s", --timeout, "5", "--bootstrap=127.0.0.1:9640", "--unless-closed=127.0.0.1:9640"
         {{- if .Values.tls.enabled }}, --tls-name={{ include "kontiki.name" . }}.{{ .Release.Namespace }}.svc{{ end }}]
 resources: {{- toYaml .Values.resources | nindent 2 }}
 volumeMounts:
@@ -159,6 +155,11 @@ volumeMounts:
     mountPath: /etc/kontiki/config
     readOnly: true
   {{- include "kontiki.secrets.mounts" . | nindent 2 }}
+  {{- if .Values.access.enabled }}
+  - name: metrics-token
+    mountPath: /etc/kontiki/metrics
+    readOnly: true
+  {{- end }}
   {{- if (.Values.encryption | default dict).secretName }}
   - name: encryption
     mountPath: /etc/kontiki/encryption

@@ -59,6 +59,9 @@ pod. */}}
 {{- if .Values.tls.enabled }}
 - name: KONTIKI_TLS_CA
   value: /etc/kontiki/tls/ca.crt
+{{- else }}
+- name: KONTIKI_TLS
+  value: "false"
 {{- end }}
 {{- if .Values.access.enabled }}
 - name: KONTIKI_USER
@@ -110,4 +113,12 @@ changes. */}}
     secretName: {{ include "kontiki.access.secret" . }}
     defaultMode: 0440
 {{- end }}
+{{- end }}
+
+{{- define "kontiki.metrics.volume" -}}
+name: metrics-token
+secret:
+  secretName: {{ include "kontiki.metrics.secret" . | quote }}
+  defaultMode: 0440
+  items: [{key: token, path: token}]
 {{- end }}

@@ -28,6 +28,7 @@ reaches, advertises localhost. */}}
 {{- if .Values.access.enabled }}
 {{- $_ := set $settings "access.enabled" true }}
 {{- $_ := set $settings "access.administrator_file" "/etc/kontiki/access/administrator" }}
+{{- $_ := set $settings "access.metrics_token_file" "/etc/kontiki/metrics/token" }}
 {{- end }}
 {{- if (.Values.encryption | default dict).secretName }}
 {{- $_ := set $settings "storage.key_file" "/etc/kontiki/encryption/keys" }}

@@ -10,7 +10,7 @@ A rollback does not apply the earlier file, because that could delete queues wit
 {{- end }}
 {{- $name := printf "%s-apply" (include "kontiki.name" .) }}
 {{- /* Without `helm --wait`, the job starts before the nodes. */}}
-{{- $args := list "apply" "/etc/kontiki/apply/definitions.toml" "--timeout=10min" }}
+{{- $args := list "apply" "/etc/kontiki/apply/definitions.toml" "--timeout=10min" (printf "--default-owner=%s" .Release.Name) }}
 {{- if $apply.prune }}{{ $args = append $args "--prune" }}{{ end }}
 {{- with $apply.prefix }}{{ $args = append $args (printf "--prefix=%s" .) }}{{ end }}
 {{- with $apply.kinds }}{{ $args = append $args (printf "--kind=%s" (join "," .)) }}{{ end }}

@@ -5,6 +5,14 @@
 {{- fail "backup.enabled requires backup.schedule, backup.keep, backup.alertAfter and backup.timeoutSeconds: to get their defaults, upgrade with --reset-then-reuse-values" }}
 {{- end }}
 {{- $args := list "backup" "create" ($backup.s3Url | default "/backups") }}
+{{- if not (or $backup.keySecretName (.Values.encryption | default dict).secretName) }}
+{{- $settings := include "kontiki.settings.effective" . | fromYaml }}
+{{- if $backup.allowUnencrypted }}
+{{- $args = append $args "--allow-unencrypted" }}
+{{- else if or (get $settings "storage.key_file") (eq (get $settings "storage.volume_encrypted") "true") }}
+{{- fail "the nodes are encrypted, but their backups have no key: in the same upgrade, set backup.keySecretName to a Secret whose entry `keys` is a file from `kontiki key generate`, or set backup.allowUnencrypted if the store encrypts them" }}
+{{- end }}
+{{- end }}
 {{- with $backup.keep }}
 {{- $args = concat $args (list "--keep" (toString (int .))) }}
 {{- end }}

@@ -11,18 +11,34 @@
 {{- $pod := dict
   "restartPolicy" "Always"
   "terminationGracePeriodSeconds" 60
-  "volumes" (list (dict "name" "link" "projected" (dict "defaultMode" 0440 "sources" $sources)))
+  "volumes" (list (dict "name" "link" "projected" (dict "defaultMode" 0440 "sources" $sources)) (include "kontiki.metrics.volume" . | fromYaml))
 }}
 {{- $any := ternary "[::]" "0.0.0.0" (not (empty (include "kontiki.ipv6" .))) }}
+{{- /* Also without access.enabled, because a link that logs in to another cluster requires it. */}}
+{{- $variables := dict "KONTIKI_LINK_LISTEN" (printf "%s:9690" $any) "KONTIKI_LINK_METRICS_TOKEN_FILE" "/etc/kontiki/metrics/token" }}
+{{- if .Values.tls.enabled }}
+{{- $_ := set $variables "KONTIKI_LINK_LISTEN_CERT" "/etc/kontiki/tls/tls.crt" }}
+{{- $_ := set $variables "KONTIKI_LINK_LISTEN_KEY" "/etc/kontiki/tls/tls.key" }}
+{{- else }}
+{{- $_ := set $variables "KONTIKI_INSECURE" "true" }}
+{{- end }}
+{{- $env := list }}
+{{- range $name, $value := $variables }}
+{{- $env = append $env (dict "name" $name "value" $value) }}
+{{- end }}
+{{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.enabled }}
 {{- $container := dict
-  "env" (list (dict "name" "KONTIKI_LINK_LISTEN" "value" (printf "%s:9690" $any)))
+  "env" $env
   "ports" (list (dict "name" "metrics" "containerPort" 9690))
-  "livenessProbe" (dict "httpGet" (dict "path" "/livez" "port" "metrics") "timeoutSeconds" 5)
-  "volumeMounts" (list (dict "name" "link" "mountPath" "/etc/kontiki/link" "readOnly" true))
+  "livenessProbe" (dict "httpGet" (dict "path" "/livez" "port" "metrics" "scheme" $scheme) "timeoutSeconds" 5)
+  "volumeMounts" (list
+    (dict "name" "link" "mountPath" "/etc/kontiki/link" "readOnly" true)
+    (dict "name" "metrics-token" "mountPath" "/etc/kontiki/metrics" "readOnly" true)
+  )
 }}
 {{- /* The apply job may create the link's topics, and `helm --wait` runs it only once all is ready. */}}
 {{- if not (.Values.apply | default dict).enabled }}
-{{- $_ := set $container "readinessProbe" (dict "httpGet" (dict "path" "/status?ready" "port" "metrics") "periodSeconds" 3 "timeoutSeconds" 3) }}
+{{- $_ := set $container "readinessProbe" (dict "httpGet" (dict "path" "/status?ready" "port" "metrics" "scheme" $scheme) "periodSeconds" 3 "timeoutSeconds" 3) }}
 {{- end }}
 {{- with $link.envSecretName }}
 {{- $_ := set $container "envFrom" (list (dict "secretRef" (dict "name" .))) }}

@@ -32,15 +32,7 @@ spec:
         {{- range until (include "kontiki.sizeMax" . | int) }}
         - {action: replace, sourceLabels: [node], regex: "{{ add1 . }}", targetLabel: peer_pod, replacement: "{{ $name }}-{{ . }}"}
         {{- end }}
-      {{- if .Values.tls.enabled }}
-      scheme: https
-      tlsConfig:
-        serverName: {{ $name }}.{{ .Release.Namespace }}.svc
-        ca:
-          secret:
-            name: {{ .Values.tls.caSecretName | default (include "kontiki.tls.secret" .) | quote }}
-            key: ca.crt
-      {{- end }}
+      {{- include "kontiki.scrape" (list . .Values.access.enabled) | trim | nindent 6 }}
 {{- if (.Values.link | default dict).enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -65,6 +57,7 @@ spec:
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
         # No Service selects a link, but the release's alerts and dashboards select by this label.
         - {action: replace, targetLabel: service, replacement: {{ $service | quote }}}
+      {{- include "kontiki.scrape" (list . true) | trim | nindent 6 }}
 {{- end }}
 {{- /* Alert rules and dashboards, if they are packaged with the chart. */}}
 {{- range $path, $_ := .Files.Glob "rules/*.yml" }}
@@ -121,5 +114,25 @@ metadata:
     {{- end }}
 data:
   {{ base $path }}: {{ toJson $text }}
+{{- end }}
+{{- end }}
+
+{{- /* How Prometheus connects to an endpoint. Arguments: list ROOT NEEDS_TOKEN. */}}
+{{- define "kontiki.scrape" -}}
+{{- $root := first . }}
+{{- if last . }}
+authorization:
+  credentials:
+    name: {{ include "kontiki.metrics.secret" $root | quote }}
+    key: token
+{{- end }}
+{{- if $root.Values.tls.enabled }}
+scheme: https
+tlsConfig:
+  serverName: {{ include "kontiki.name" $root }}.{{ $root.Release.Namespace }}.svc
+  ca:
+    secret:
+      name: {{ include "kontiki.tls.caSecret" $root | quote }}
+      key: ca.crt
 {{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "kontiki.checkStart" . }}
 {{- include "kontiki.check" . }}
 {{- include "kontiki.checkPeers" . }}
 {{- include "kontiki.unique" . }}
