@@ -3,6 +3,7 @@
 
 mod counts;
 mod growth;
+mod logs;
 mod moves;
 mod restore;
 mod scenario;
@@ -17,6 +18,7 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 
+pub use self::logs::record;
 use self::restore::RestartableClient;
 use crate::bug::Bug;
 use crate::check::{self, Evidence, FinalLog, Replica, RunEnd, ScenarioRecord, Violation};
@@ -116,6 +118,7 @@ struct Run {
     growth_steps: watch::Sender<u32>,
     initial_voters: growth::InitialVoters,
     moves: moves::MoveLog,
+    logs: Option<logs::Logs>,
     schedule_begin: Option<Ms>,
     /// Each client's name and result; the result is `None` while the client is running.
     clients: Vec<(String, ClientResult)>,
@@ -151,6 +154,7 @@ impl Run {
             growth_steps: watch::channel(0).0,
             initial_voters: BTreeMap::new(),
             moves: moves::MoveLog::default(),
+            logs: None,
             schedule_begin: None,
             clients: Vec::new(),
         }
@@ -222,6 +226,7 @@ impl Run {
         let stepped = self.cluster.step();
         stepped.map_err(|error| violation_of("client", error, self.cluster.now()))?;
         self.observe_shards();
+        self.collect_logs();
         let now = self.cluster.now();
         if now.is_multiple_of(POLL_MS) {
             self.poll_cluster();

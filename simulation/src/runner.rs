@@ -4,7 +4,7 @@
 //! * [`cli`]: the command line
 //! * [`RunConfig`]: the inputs of a run; `one` runs in the child process, `child` in the parent
 //! * `parallel`: runs several child processes concurrently
-//! * `batch`, `replay`, `determinism`, `mutants`, `list`: the commands
+//! * `batch`, `replay`, `determinism`, `mutants`, `list`, `record`: the commands
 //! * `scenario`: the results of scenario files
 //! * `analysis`: failure analysis, which uses [`shrink`]
 //! * `names`: the names accepted on the command line
@@ -24,6 +24,7 @@ mod one;
 mod orphan;
 mod parallel;
 mod progress;
+mod record;
 mod replay;
 mod run_config;
 mod scenario;
@@ -37,6 +38,7 @@ pub use self::list::list;
 pub use self::mutants::{MutantsArgs, run as mutants};
 pub use self::one::{OneArgs, run as one};
 pub use self::parallel::CancelFlag;
+pub use self::record::{RecordArgs, run as record};
 pub use self::replay::{ReplayArgs, run as replay};
 pub use self::run_config::{RunConfig, RunTemplate};
 pub use crate::report::{FaultNumbers, ShrinkResult, shrink};

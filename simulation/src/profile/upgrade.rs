@@ -59,6 +59,21 @@ impl SeedParams {
         self
     }
 
+    /// Replaces the upgrade: the cluster starts at the first of `levels`, and is raised to the
+    /// others in turn.
+    ///
+    /// # Errors
+    /// The levels do not rise to the newest one, or the run's setup needs a higher first level.
+    pub fn with_levels(mut self, mut levels: Vec<FeatureLevel>) -> anyhow::Result<Self> {
+        let (lowest, newest) = (self.lowest_level(self.profile), FeatureLevel::NEWEST);
+        anyhow::ensure!(
+            levels.is_sorted() && levels.last() == Some(&newest) && levels[0] >= lowest,
+            "the levels of this run must start at {lowest} or higher, and rise to {newest}"
+        );
+        self.upgrade = UpgradePlan { first: levels.remove(0), raises: levels, is_rolling: false };
+        Ok(self)
+    }
+
     /// Returns the lowest level at which the run can start.
     fn lowest_level(&self, profile: Profile) -> FeatureLevel {
         let mut levels = vec![Topics::of(&self.clients).set_up_level()];

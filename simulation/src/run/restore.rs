@@ -74,6 +74,9 @@ impl Run {
         // Forget what was observed so far: the new cluster reuses terms, indexes and replica IDs.
         self.probes().clear();
         self.samples.clear();
+        if let Some(logs) = &mut self.logs {
+            logs.end_cluster();
+        }
         for kill in self.restartable.iter().filter_map(|client| client.kill.as_ref()) {
             kill.abort();
         }

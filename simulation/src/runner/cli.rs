@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::runner::{
-    BatchArgs, DeterminismArgs, MutantsArgs, OneArgs, ReplayArgs, Verdict, terminal,
+    BatchArgs, DeterminismArgs, MutantsArgs, OneArgs, RecordArgs, ReplayArgs, Verdict, terminal,
 };
 
 const EXAMPLES: &str = "Examples:
@@ -53,6 +53,9 @@ pub enum Command {
     /// Run one seed in this process and print the result as one line of JSON
     #[command(hide = true)]
     One(OneArgs),
+    /// Run one seed and save the commands that its shards apply
+    #[command(hide = true)]
+    Record(RecordArgs),
 }
 
 /// Runs the subcommand.
@@ -70,6 +73,7 @@ pub fn run(cli: Cli) -> anyhow::Result<Verdict> {
             Ok(Verdict::Passed)
         }
         Command::One(args) => crate::runner::one(&args),
+        Command::Record(args) => crate::runner::record(&args),
     }
 }
 

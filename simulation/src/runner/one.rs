@@ -85,7 +85,7 @@ pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
     Ok(Verdict::Passed)
 }
 
-fn seed_params(config: &RunConfig) -> anyhow::Result<SeedParams> {
+pub(super) fn seed_params(config: &RunConfig) -> anyhow::Result<SeedParams> {
     if let Some(path) = &config.scenario {
         return Ok(SeedParams::of_file(config.seed, ScenarioFile::load(path)?));
     }
