@@ -8,6 +8,7 @@
 //! * [`peer_info`]: the address, certificate and quota of a connection's peer
 //! * [`http`](mod@crate::http): the HTTP/1.1 server
 //! * [`authorization`]: credentials in the `authorization` header
+//! * [`browser`]: recognizes the requests of web pages
 //! * [`pipeline`]: pipelined requests, with responses in request or completion order
 //! * [`consumer`]: credit and unsettled messages of a queue consumer
 //! * [`definitions`]: the gRPC calls that need the rules of other gateways
@@ -15,6 +16,7 @@
 
 pub mod accept;
 pub mod authorization;
+pub mod browser;
 pub mod budget;
 mod closing;
 pub mod connection;

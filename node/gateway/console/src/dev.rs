@@ -6,6 +6,7 @@ use http::uri::Authority;
 use http::{HeaderMap, Response, StatusCode};
 use kontiki_broker::Session;
 use kontiki_broker::dev::DevNode;
+use kontiki_gateway::browser;
 use kontiki_gateway::http::{BodyLimits, Incoming, Peer, read_body};
 
 use crate::body::BODY_LIMITS;
@@ -24,8 +25,8 @@ pub(crate) async fn set_kafka_address(
     (headers, body): (&HeaderMap, Incoming),
     peer: &Peer,
 ) -> Response<Bytes> {
-    if !guard::is_own_post(headers) {
-        let text = "Content-Type must be application/json, and the request not cross-site\n";
+    if !guard::is_json(headers) || browser::is_from_page(headers) {
+        let text = "Content-Type must be application/json, and the request not from a web page\n";
         return build_response(StatusCode::FORBIDDEN, TEXT, text);
     }
     let address = match read_body(body, &session.memory(), LIMITS).await {

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use http::uri::Authority;
 use http::{HeaderMap, header};
+use kontiki_gateway::browser::is_cross_site;
 
 use crate::options::Mode;
 
@@ -37,7 +38,7 @@ pub(crate) fn refusal(
              console.allowed_hosts"
         ));
     }
-    is_cross_site(host, headers).then(|| {
+    is_cross_site(headers).then(|| {
         "cross-site request refused: use the console's own page. A proxy must pass the Host \
          header unchanged"
             .to_owned()
@@ -54,8 +55,7 @@ pub(crate) fn is_json(headers: &HeaderMap) -> bool {
 
 /// Whether a POST comes from the console's own page, or from no browser.
 pub(crate) fn is_own_post(headers: &HeaderMap) -> bool {
-    is_json(headers)
-        && !is_cross_site(text(headers, header::HOST.as_str()).unwrap_or_default(), headers)
+    is_json(headers) && !is_cross_site(headers)
 }
 
 /// Returns the request's host name if it has no dot, like a container's name. Public DNS cannot
@@ -83,17 +83,6 @@ fn is_allowed_host(host: &str, allowed: &[String]) -> bool {
     name == "localhost"
         || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
         || allowed.iter().any(matches)
-}
-
-/// Browsers send `Sec-Fetch-Site` to HTTPS and loopback origins, and otherwise `Origin` with every
-/// POST. A request with neither does not come from another site's script.
-fn is_cross_site(host: &str, headers: &HeaderMap) -> bool {
-    if let Some(site) = text(headers, "sec-fetch-site") {
-        return site != "same-origin" && site != "none";
-    }
-    text(headers, header::ORIGIN.as_str()).is_some_and(|origin| {
-        !origin.split_once("://").is_some_and(|(_, from)| from.eq_ignore_ascii_case(host))
-    })
 }
 
 #[cfg(test)]

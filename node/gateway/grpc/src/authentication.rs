@@ -10,8 +10,9 @@ use std::task::{Context, Poll};
 
 use http::uri::{Authority, Uri};
 use kontiki_broker::access::AuthenticatedClient;
-use kontiki_broker::{Broker, Client, Error, Listener};
+use kontiki_broker::{Broker, Client, Code, Error, Kind, Listener};
 use kontiki_gateway::authorization::Authorization;
+use kontiki_gateway::browser;
 use kontiki_gateway::definitions::DefinitionHandler;
 use kontiki_gateway::peer_info::PeerInfo;
 use tonic::body::Body;
@@ -71,6 +72,10 @@ impl CallAuthenticator {
         &self,
         request: &http::Request<Body>,
     ) -> Result<Option<Arc<Service>>, Error> {
+        // With TLS, browsers speak HTTP/2, and tonic accepts any content type.
+        if browser::is_from_page(request.headers()) {
+            return Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, browser::REFUSAL));
+        }
         let peer_info = peer_info(request);
         if let Some(anonymous) = &self.anonymous {
             let create = || self.service(anonymous.clone(), &peer_info, request.uri());

@@ -13,6 +13,7 @@ use http::{HeaderValue, Request, Response, StatusCode, header};
 use kontiki_amqp::topology::is_remote_guest;
 use kontiki_broker::memory::{Purpose, Share};
 use kontiki_gateway::authorization::Authorization;
+use kontiki_gateway::browser;
 use kontiki_gateway::http::{
     BodyError, BodyLimits, Continuation, Handler, Incoming, Peer, ResponseFuture, evictable,
     read_body,
@@ -80,13 +81,8 @@ impl Gateway {
     }
 
     async fn authenticate(&self, head: &Parts, peer: &PeerInfo) -> Result<RequestContext> {
-        // This port serves no web pages, so an `Origin` header means a cross-site request from a
-        // browser.
-        if head.headers.contains_key(header::ORIGIN) {
-            return Err(ApiError::new(
-                StatusCode::FORBIDDEN,
-                "cross-origin requests are not allowed",
-            ));
+        if browser::is_from_page(&head.headers) {
+            return Err(ApiError::new(StatusCode::FORBIDDEN, browser::REFUSAL));
         }
         let (authorization, from) = (
             Authorization::from_headers(&head.headers)?,

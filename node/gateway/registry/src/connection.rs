@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use kontiki_broker::memory::{Purpose, Share};
 use kontiki_broker::{Broker, Code, Listener, Session};
 use kontiki_gateway::authorization::Authorization;
+use kontiki_gateway::browser;
 use kontiki_gateway::http::{
     BodyError, BodyLimits, Handler, Incoming, Peer, ResponseFuture, evictable, read_body,
 };
@@ -104,10 +105,8 @@ impl Gateway {
         headers: &HeaderMap,
         peer: &PeerInfo,
     ) -> Result<Session, ApiError> {
-        // This port serves no web pages, so an `Origin` header means a cross-site request from a
-        // browser.
-        if headers.contains_key(header::ORIGIN) {
-            return Err(ApiError::new(403, "cross-origin requests are not allowed"));
+        if browser::is_from_page(headers) {
+            return Err(ApiError::new(403, browser::REFUSAL));
         }
         let authorization = Authorization::from_headers(headers)?;
         let from = peer.remote_address().map(|from| from.ip());

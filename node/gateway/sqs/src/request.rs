@@ -7,7 +7,9 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, Response, header};
+use kontiki_broker::access::Right;
 use kontiki_broker::{Client, Kind};
+use kontiki_gateway::browser;
 use kontiki_gateway::http::{
     BodyError, BodyLimits, Handler, Incoming, Peer, ResponseFuture, evictable, read_body,
 };
@@ -79,6 +81,9 @@ async fn execute(
     if head.method != Method::POST && head.method != Method::GET {
         return Err(Code::MethodNotAllowed.with("Only the GET and POST methods are supported."));
     }
+    if browser::is_from_page(&head.headers) {
+        return Err(Code::AccessDenied.with(browser::REFUSAL));
+    }
     let limits = BodyLimits {
         bytes_max: gateway.options.request_bytes_max,
         rejects_early: true,
@@ -100,6 +105,15 @@ async fn execute(
     let input = Input::new(&parameters, out.protocol());
     let action = parse_action(head, input)?;
     out.begin(action);
+    // An image on any page causes such a request.
+    let is_unsigned_get = head.method == Method::GET && !gateway.needs_signatures();
+    if is_unsigned_get
+        && action.right() != Right::Describe
+        && browser::is_from_browser(&head.headers)
+    {
+        let text = "A browser may not change anything: send a POST request from a program.";
+        return Err(Code::AccessDenied.with(text));
+    }
     let session = gateway.broker.session(gateway.listener.clone(), client);
     let session = &session.with_address(peer.info.remote_address());
     session.await_rights().await;

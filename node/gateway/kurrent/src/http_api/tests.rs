@@ -66,6 +66,7 @@ async fn other_requests_are_refused() {
         ("POST", "/streams/a", vec![JSON, PAID, ("ES-ExpectedVersion", "-3")], 400),
         ("POST", "/streams/$all", vec![JSON, PAID], 400),
         ("POST", "/streams/a", vec![form, PAID], 415),
+        ("POST", "/streams/a", vec![JSON, PAID, ("Origin", "http://rebound.example")], 403),
         ("POST", "/streams/a/metadata", vec![JSON, PAID], 501),
         ("GET", "/streams/a", vec![], 501),
         ("POST", "/event_store.client.streams.Streams/Tombstone", vec![grpc], 501),

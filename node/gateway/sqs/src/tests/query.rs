@@ -56,3 +56,31 @@ async fn a_client_that_also_accepts_other_types_gets_xml() {
     let body = node.raw(head, "").await.body;
     assert!(body.contains("<ListQueuesResult>"), "{body}");
 }
+
+#[tokio::test]
+async fn a_web_page_changes_nothing() {
+    let node = TestNode::start(Options::default()).await;
+    let send = async |method: &str, action: &str, headers: &str| {
+        let head = format!("{method} {JOBS}?Action={action}&MessageBody=a HTTP/1.1\r\n{headers}");
+        node.raw(&head, "").await.outcome()
+    };
+    for (method, headers) in [
+        ("POST", "origin: https://blog.example"),
+        // DNS rebinding makes the origin that of the node.
+        ("POST", "origin: http://node\r\nsec-fetch-site: same-origin"),
+        ("GET", "sec-fetch-site: cross-site"),
+        ("GET", "sec-fetch-site: none"),
+        ("GET", "user-agent: Mozilla/5.0"),
+        ("GET", "referer: http://blog.example/"),
+        ("GET", "user-agent: curl\r\naccept-language: *"),
+    ] {
+        assert_eq!(send(method, "DeleteQueue", headers).await, "403 AccessDenied", "{headers}");
+    }
+    for (method, action, headers) in [
+        ("GET", "GetQueueAttributes", "user-agent: Mozilla/5.0\r\nsec-fetch-site: none"),
+        ("GET", "SendMessage", "accept-language: *\r\nsec-fetch-mode: cors"),
+        ("POST", "SendMessage", "user-agent: Mozilla/5.0 PowerShell/7.5"),
+    ] {
+        assert_eq!(send(method, action, headers).await, "200 OK", "{headers}");
+    }
+}
