@@ -199,9 +199,11 @@ def check_category_and_type_streams() -> None:
     assert ids(newest_first) == [second.id, first.id]
 
 
-def check_access_rules_are_stored_without_authentication() -> None:
-    stream, rules = unique(), {"$acl": {"$r": "ann"}}
+def check_read_rules_are_refused_without_authentication() -> None:
+    stream, rules = unique(), {"$acl": {"$w": "ann"}}
     client.set_stream_metadata(stream, metadata=rules)
+    with raises(exceptions.KurrentDBClientError, "restricting reads"):
+        client.set_stream_metadata(stream, metadata={"$acl": {"$r": "ann"}})
     assert client.get_stream_metadata(stream)[0] == rules
 
 

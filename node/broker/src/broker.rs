@@ -183,6 +183,8 @@ impl Broker {
         let queues = Queues::new(&node, &topics, &events, kontiki_access::readable_subjects);
         let groups = Groups::new(&node, &log);
         let stores = kontiki_events::Events::new(&node, &topics);
+        let reporter = Arc::clone(&stores);
+        cluster.report_unenforced_rules(Box::new(move || reporter.unenforced_rules()));
         let lookups = Lookups::new(&node, &groups);
         let tracking = kontiki_tracking::Tracking::new(&node);
         let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);

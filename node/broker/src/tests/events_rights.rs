@@ -258,3 +258,27 @@ async fn only_stored_events_count_as_traffic_and_a_conflict_is_a_failed_request(
     let name = r#"broker_requests_total{protocol="grpc",verb="append_events",outcome="conflict"}"#;
     assert_eq!(node.try_metric(name), Some(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn stored_rules_for_reads_are_reported_without_failing_the_health_check() {
+    let node = node().await;
+    let report = async || {
+        tokio::time::sleep(Duration::from_secs(12)).await;
+        let cluster = node.session.describe_cluster().await.unwrap();
+        assert!(cluster.is_healthy(), "{:?}", cluster.problems);
+        cluster.problems.into_iter().find(|it| it.kind.name() == "unenforced_acl").map(|it| it.text)
+    };
+    // Only the KurrentDB gateway can send such appends, and refuses them.
+    let mut settings = set_metadata("");
+    settings.events[0].stream = "$settings".to_owned();
+    settings.events[0].data = r#"{"$userStreamAcl":{"$r":"$admins"}}"#.into();
+    for append in [set_metadata("open"), set_rules(r#"{"$r":"ann"}"#), settings.clone()] {
+        append_one(&node.session, append).await.unwrap();
+    }
+    assert!(report().await.is_some_and(|text| text.contains("at least 2 ")));
+    settings.events[0].data = "{}".into();
+    for append in [set_rules(r#"{"$r":"$all","$w":"ann"}"#), settings] {
+        append_one(&node.session, append).await.unwrap();
+    }
+    assert_eq!(report().await, None);
+}

@@ -8,13 +8,12 @@ use kontiki_broker::events::event::{METADATA_PREFIX, NewEvent};
 use kontiki_broker::events::request::{
     Append, AppendOutcome, Appended, Conflict, Expected, IdCheck, StreamRow, StreamStatus,
 };
-use kontiki_broker::events::{Turn, permits_all};
+use kontiki_broker::events::{SETTINGS_STREAM, Turn, restricts_reads};
 use kontiki_broker::{Code, Error, Kind, Session};
 use serde_json::Value;
 use tonic::Status;
 
 use crate::error::{status, unsupported};
-use crate::gateway::Gateway;
 use crate::persistent::parked;
 
 /// The most events that a store accepts in one append.
@@ -111,20 +110,13 @@ pub(crate) struct Builder {
     append: Append,
     bytes: usize,
     bytes_max: usize,
-    /// Without authentication, KurrentDB too stores access rules and ignores them.
-    accepts_rules: bool,
 }
 
 impl Builder {
-    pub(crate) fn for_gateway(gateway: &Gateway) -> Self {
-        let accepts_rules = !gateway.broker.authenticator().is_enabled();
-        Self { accepts_rules, ..Self::new(gateway.limits.message_bytes_max) }
-    }
-
     /// `bytes_max` bounds the memory. The store's own limit is checked when the append is complete.
     pub(crate) fn new(bytes_max: usize) -> Self {
         let append = Append { ids: IdCheck::IdOnly, allows_reserved: true, ..Append::default() };
-        Self { append, bytes: 0, bytes_max, accepts_rules: false }
+        Self { append, bytes: 0, bytes_max }
     }
 
     pub(crate) fn require(&mut self, stream: String, expected: Expected) {
@@ -133,9 +125,7 @@ impl Builder {
 
     pub(crate) fn push(&mut self, event: NewEvent) -> Result<(), Failure> {
         check_supported(&event)?;
-        if !self.accepts_rules {
-            refuse_rules(&event)?;
-        }
+        refuse_rules(&event)?;
         self.bytes += event.record_bytes();
         let (bytes, bytes_max) = (self.bytes, self.bytes_max);
         if bytes > bytes_max {
@@ -174,7 +164,8 @@ fn check_supported(event: &NewEvent) -> Result<(), Status> {
 /// cannot be: the right to read a store includes `$all` and its topic.
 fn refuse_rules(event: &NewEvent) -> Result<(), Status> {
     const RIGHTS: &str = "grant rights on the store's topic instead";
-    if event.stream == "$settings" {
+    // An empty object replaces the rules that an earlier release has stored.
+    if event.stream == SETTINGS_STREAM && event.data.trim_ascii() != b"{}" {
         return Err(unsupported("default $acl rules in $settings", RIGHTS));
     }
     let Some(described) = event.stream.strip_prefix(METADATA_PREFIX) else { return Ok(()) };
@@ -187,13 +178,11 @@ fn refuse_rules(event: &NewEvent) -> Result<(), Status> {
         Some(_) if parked::is_parked(described) => {
             Err(unsupported("$acl on a parked stream", "grant rights on its queue instead"))
         }
-        Some(Value::Object(rules)) => {
-            if permits_all(rules.get("$r")) && permits_all(rules.get("$mr")) {
-                return Ok(());
-            }
-            let alternative = "keep confidential streams in a store of their own";
+        Some(rules @ Value::Object(_)) if restricts_reads(rules) => {
+            let alternative = "remove them, and keep confidential streams in a store of their own";
             Err(unsupported("restricting reads with $r or $mr in $acl", alternative))
         }
+        Some(Value::Object(_)) => Ok(()),
         Some(_) => Err(unsupported("an $acl that is not an object", "list the roles in it")),
     }
 }
@@ -462,7 +451,9 @@ mod tests {
         for metadata in [r#"{"$acl": null}"#, r#"{"$acl": {}}"#, r#"{"$tb": 1}"#] {
             refuse_rules(&event("$$a", metadata)).expect("no rules");
         }
-        assert!(refuse_rules(&event("$settings", "{}")).is_err());
+        assert!(refuse_rules(&event("$settings", r#"{"$userStreamAcl": {}}"#)).is_err());
+        refuse_rules(&event("$settings", "{}")).expect("no rules");
+        assert!(Builder::new(1 << 20).push(event("$$a", r#"{"$acl": {"$r": []}}"#)).is_err());
     }
 
     #[test]

@@ -13,6 +13,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version};
 use kontiki_broker::events::event::NewEvent;
 use kontiki_broker::events::request::Expected;
+use kontiki_gateway::browser;
 use kontiki_gateway::http::{BodyError, BodyLimits, ReasonPhrase, read_body};
 use kontiki_gateway::peer_info::PeerInfo;
 use percent_encoding::percent_decode_str;
@@ -59,6 +60,7 @@ where
         let media_type = request.headers().get(CONTENT_TYPE);
         if request.version() == Version::HTTP_2
             && media_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
+            && !browser::is_from_page(request.headers())
         {
             return Either::Left(self.grpc.call(request));
         }
@@ -80,6 +82,9 @@ impl HttpApi {
         let path = head.uri.path();
         if path == "/health/live" && [Method::GET, Method::HEAD].contains(&head.method) {
             return response(StatusCode::NO_CONTENT, "");
+        }
+        if browser::is_from_page(&head.headers) {
+            return response(StatusCode::FORBIDDEN, browser::REFUSAL);
         }
         let name = path.strip_prefix("/streams/").filter(|it| !it.is_empty() && !it.contains('/'));
         let Some(name) = name.filter(|_| head.method == Method::POST) else {
@@ -128,7 +133,7 @@ impl HttpApi {
         let memory = self.gateway.broker.memory();
         let read = read_body(body, &memory, limits).await;
         let (data, _share) = read.map_err(|error| body_failure(error, bytes_max))?;
-        let mut builder = Builder::for_gateway(&self.gateway);
+        let mut builder = Builder::new(self.gateway.limits.message_bytes_max);
         builder.require(event.stream.clone(), expected);
         builder.push(NewEvent { data, content_type: media_type.to_owned(), ..event })?;
         let store = &self.gateway.store;

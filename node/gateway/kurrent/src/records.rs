@@ -42,7 +42,7 @@ impl Service {
         session: &Session,
         mut requests: Streaming<SessionRequest>,
     ) -> Result<Appended, Failure> {
-        let mut builder = Builder::for_gateway(&self.gateway);
+        let mut builder = Builder::new(self.gateway.limits.message_bytes_max);
         let mut streams = BTreeSet::new();
         while let Some(SessionRequest { stream, records, expected }) = requests.message().await? {
             check_writable(&stream)?;
@@ -75,7 +75,7 @@ impl Service {
         if records.is_empty() {
             return Err(missing("records").into());
         }
-        let mut builder = Builder::for_gateway(&self.gateway);
+        let mut builder = Builder::new(self.gateway.limits.message_bytes_max);
         for mut record in records {
             check_writable(&record.stream)?;
             builder.push(new_event(std::mem::take(&mut record.stream), record)?)?;

@@ -68,6 +68,7 @@ pub(crate) struct Health {
     pub(crate) survey: Survey,
     shortages: Mutex<Shortages>,
     issuers: OnceLock<Box<dyn Fn() -> IssuerReport + Send + Sync>>,
+    unenforced_rules: OnceLock<Box<dyn Fn() -> usize + Send + Sync>>,
     checks: Mutex<CheckState>,
     latest: Mutex<CheckResult>,
 }
@@ -93,6 +94,7 @@ impl Health {
             survey: Survey::default(),
             shortages: Mutex::default(),
             issuers: OnceLock::new(),
+            unenforced_rules: OnceLock::new(),
             checks: Mutex::new(CheckState {
                 readiness: Readiness::new(now),
                 problem_log: ProblemLog::default(),
@@ -130,6 +132,12 @@ impl Cluster {
         self.0.health.issuers.get_or_init(|| report);
     }
 
+    /// Sets the function that counts the streams whose `$acl` restricts reads, in the stores that
+    /// this node leads. Only the first call has an effect.
+    pub fn report_unenforced_rules(&self, report: Box<dyn Fn() -> usize + Send + Sync>) {
+        self.0.health.unenforced_rules.get_or_init(|| report);
+    }
+
     /// Returns the cluster's state as of the last health check, about a second ago. It is cached,
     /// so frequent calls are cheap.
     #[must_use]
@@ -157,6 +165,7 @@ impl Cluster {
         // Only requested reports have this advice: in the cached one, it would count as a fault.
         description.problems.extend(placement::too_few_shards(&description));
         description.problems.extend(self.grace_notice());
+        description.problems.extend(access::unenforced_rules(&self.view().reports));
         description.problems.extend(self.membership_problem(description.time_ms));
         description.problems.sort_by_key(|problem| problem.kind);
         description

@@ -6,7 +6,7 @@
 //! * `streams`: limits and deletion of streams, which are events; `metadata`: their format
 //! * `read`: pages and subscriptions; [`filter`]: selects events by stream and type
 //! * [`lookups`]: reads by key in compacted topics, such as read models
-//! * `cleanup`: removes hidden events
+//! * `cleanup`: removes hidden events; `read_rules`: finds `$acl` rules that are not enforced
 //! * [`visibility`]: whether the events that were copied to a queue are hidden
 //! * [`skip`]: gives up a lost batch of an event store, a topic or a queue
 //! * [`trace`]: the trace context in an event's metadata; `correlation`: its correlation id
@@ -23,6 +23,7 @@ pub mod lookups;
 mod metadata;
 mod metrics;
 mod read;
+mod read_rules;
 pub mod request;
 pub mod skip;
 mod store;
@@ -32,6 +33,7 @@ mod validate;
 pub mod visibility;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kontiki_shards::{Node, Tasks};
 use kontiki_topics::Topics;
@@ -39,8 +41,9 @@ use prometheus_client::registry::Registry;
 
 use self::append::Appenders;
 pub use self::append::{Turn, UnitAppend, conflict_error, tombstoned_error};
-pub use self::metadata::{SOFT_DELETED, has_rules, limits_in, permits_all};
+pub use self::metadata::{SOFT_DELETED, has_rules, limits_in, restricts_reads};
 use self::metrics::Metrics;
+pub use self::read_rules::SETTINGS_STREAM;
 pub use self::store::{DEFAULT_STORE, store_name};
 
 /// One node's access to the event stores of the cluster.
@@ -51,6 +54,7 @@ pub struct Events {
     filters: filter::FilterCache,
     /// Each poll in progress holds a clone, so the reference count gives their number.
     polls: Arc<()>,
+    unenforced_rules: AtomicUsize,
     metrics: Metrics,
 }
 
@@ -64,13 +68,21 @@ impl Events {
             appenders: Appenders::default(),
             filters: filter::FilterCache::default(),
             polls: Arc::default(),
+            unenforced_rules: AtomicUsize::new(0),
             metrics: Metrics::default(),
         })
     }
 
-    /// Starts the task that removes hidden events from the stores that this node leads.
+    /// Starts the tasks that maintain the stores that this node leads.
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
         tasks.spawn_with("event cleanup", self, |it| Box::pin(cleanup::run(it)));
+        tasks.spawn_with("event read rules", self, |it| Box::pin(read_rules::run(it)));
+    }
+
+    /// Returns a lower bound for the streams whose `$acl` restricts reads, in the led stores.
+    #[must_use]
+    pub fn unenforced_rules(&self) -> usize {
+        self.unenforced_rules.load(Ordering::Relaxed)
     }
 
     /// Registers the event metrics.

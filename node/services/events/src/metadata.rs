@@ -15,7 +15,7 @@ const TRUNCATE_BEFORE: &str = "$tb";
 /// Replaces the marker of a soft delete, so that readers can still tell it from a truncation.
 const DELETED_BEFORE: &str = "kontiki.deleted-before";
 /// The access rules: an object that lists users and roles for each operation.
-const RULES: &str = "$acl";
+pub(crate) const RULES: &str = "$acl";
 /// The entry of a rule that stands for all users.
 const ALL_USERS: &str = "$all";
 pub(crate) const WRITE_RULE: &str = "$w";
@@ -105,10 +105,12 @@ fn lists(rule: Option<&Value>, names: &[String]) -> bool {
     entries.any(|entry| entry == ALL_USERS || names.iter().any(|name| name == entry))
 }
 
-/// Whether a member of `$acl` is absent or lists all users.
+/// Whether the value of `$acl` excludes any user from reading events or metadata. A value that is
+/// not an object names rules that are stored elsewhere, and so may.
 #[must_use]
-pub fn permits_all(rule: Option<&Value>) -> bool {
-    lists(rule, &[])
+pub fn restricts_reads(rules: &Value) -> bool {
+    let is_open = |rule| lists(rules.get(rule), &[]);
+    !(rules.is_null() || rules.is_object() && ["$r", "$mr"].into_iter().all(is_open))
 }
 
 /// Whether the data of a metadata event restricts who may append, delete or change the metadata.

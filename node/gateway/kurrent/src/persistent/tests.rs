@@ -469,16 +469,6 @@ async fn an_append_may_exceed_the_default_size_limit_but_not_one_that_is_set() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn access_rules_are_refused_where_authentication_is_enabled() {
-    let it = Box::pin(Fixture::start("DispatchToSingle")).await;
-    let (broker, limits) = (&it.node.broker, kontiki_grpc::Options::default());
-    let gateway = Gateway { broker: broker.clone(), store: STORE.to_owned(), limits };
-    let rules = event("$$s", "$metadata", r#"{"$acl":{"$r":"ann"}}"#);
-    assert!(append::Builder::for_gateway(&gateway).push(rules).is_err());
-    drop(it);
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_list_for_a_stream_without_subscriptions_is_not_found() {
     let it = Box::pin(Fixture::on("s", "DispatchToSingle")).await;
     let (broker, limits) = (it.node.broker.clone(), kontiki_grpc::Options::default());

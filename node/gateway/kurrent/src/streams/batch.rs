@@ -59,7 +59,7 @@ pub(super) async fn serve(
     responses: &mpsc::Sender<Result<BatchResponse, Status>>,
 ) -> Result<(), Status> {
     let mut rounds = requests.ready_chunks(ROUND_REQUESTS_MAX);
-    let mut unfinished = Unfinished::new(Builder::for_gateway(gateway));
+    let mut unfinished = Unfinished::new(Builder::new(gateway.limits.message_bytes_max));
     let (mut in_flight, mut bytes) = (FuturesOrdered::new(), 0);
     let (mut turn, mut successor) = (Some(Turn::default()), pin!(Fuse::terminated()));
     // An error that ends the call must not hide the results of the appends that have started.

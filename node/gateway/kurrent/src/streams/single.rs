@@ -52,7 +52,7 @@ async fn receive_and_append(
     (stream, expected): (&str, Expected),
     mut requests: Streaming<AppendRequest>,
 ) -> Result<Appended, Failure> {
-    let mut builder = Builder::for_gateway(gateway);
+    let mut builder = Builder::new(gateway.limits.message_bytes_max);
     builder.require(stream.to_owned(), expected);
     while let Some(request) = requests.message().await? {
         let Some(Content::Event(event)) = request.content else {

@@ -1,4 +1,4 @@
-//! The problems of token issuers and restored users.
+//! The problems of token issuers, restored users and the access rules of streams.
 
 use std::collections::BTreeMap;
 
@@ -66,6 +66,25 @@ fn users_in_doubt(catalog: &Catalog) -> Option<Problem> {
          --external` if the user logs in with a token, or else `kontiki user alter NAME --local`"
     );
     Some(problem(ProblemKind::UsersInDoubt, text, advice))
+}
+
+/// The text names no stream, because more clients may read it than may read the stores.
+pub(super) fn unenforced_rules(reports: &Reports) -> Option<Problem> {
+    let reporting = reports.iter().filter(|(_, report)| report.unenforced_rules > 0);
+    let (nodes, counts): (Vec<NodeId>, Vec<u64>) =
+        reporting.map(|(node, report)| (*node, report.unenforced_rules)).unzip();
+    nodes.first()?;
+    let text = format!(
+        "the $acl of at least {} of the event streams restricts reads, which is not enforced: \
+         whoever may read a store reads all its streams",
+        counts.iter().sum::<u64>()
+    );
+    let ids = Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ");
+    let advice = format!(
+        "find `$acl` in the log of node {ids}, and move confidential streams to a store of their \
+         own. Then remove $r and $mr from their metadata, or append {{}} to $settings"
+    );
+    Some(Problem { nodes, ..problem(ProblemKind::UnenforcedAcl, text, advice) })
 }
 
 #[cfg(test)]

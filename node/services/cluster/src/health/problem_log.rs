@@ -112,6 +112,7 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::AtRisk
         | ProblemKind::Starting
         | ProblemKind::Restoring
+        | ProblemKind::UnenforcedAcl
         | ProblemKind::Standby
         | ProblemKind::TooFewReplicas
         | ProblemKind::MoveBlocked

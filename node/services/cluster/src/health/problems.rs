@@ -97,6 +97,8 @@ pub enum ProblemKind {
     UsersInDoubt,
     /// A node is slow, because it is short of a resource.
     Overloaded(Resource),
+    /// The `$acl` of event streams restricts reads, which is not enforced.
+    UnenforcedAcl,
     /// The cluster is a standby.
     Standby,
     /// Added shards do not serve yet.
@@ -155,6 +157,7 @@ impl ProblemKind {
             Self::Overloaded(Resource::Network) => "short_of_network",
             Self::Overloaded(Resource::DiskSyncs) => "short_of_disk_syncs",
             Self::Overloaded(Resource::DiskReads) => "short_of_disk_reads",
+            Self::UnenforcedAcl => "unenforced_acl",
             Self::Standby => "standby",
             Self::Starting => "starting",
             Self::Moving => "moving",
@@ -201,6 +204,7 @@ impl ProblemKind {
             | Self::UsersInDoubt
             | Self::NotEncrypted => Severity::Warning,
             Self::Overloaded(_)
+            | Self::UnenforcedAcl
             | Self::Standby
             | Self::Starting
             | Self::Moving

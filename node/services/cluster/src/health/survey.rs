@@ -242,6 +242,7 @@ impl Cluster {
             shortages,
             fitness: Some(self.fitness_report()),
             keyless_issuers: self.0.health.issuers().1,
+            unenforced_rules: self.0.health.unenforced_rules.get().map_or(0, |it| it() as u64),
         }
     }
 
