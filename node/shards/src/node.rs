@@ -113,7 +113,7 @@ pub struct Node {
     pub(crate) schema_refusals: Counter,
     pub(crate) refusal_log: RefusalLog,
     /// The setting `raft.erasure_deadline_ms`.
-    pub(crate) erasure_deadline_ms: u64,
+    pub erasure_deadline_ms: u64,
     /// The setting `raft.copy_bytes_per_second`.
     pub copy_bytes_per_second: u64,
     pub(crate) appends: AppendOrder,

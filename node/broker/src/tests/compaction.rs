@@ -15,7 +15,7 @@ use crate::options::CompactionOptions;
 use crate::produce::{self, Acks, Data, PartitionRecords, ProduceAck, Record, RecordSet};
 use crate::subscriptions::{PartitionPosition, SubscribeParams, SubscriptionOutput};
 use crate::topics::NewTopic;
-use crate::{Kind, Routing, testing};
+use crate::{BrokerConfig, Kind, Routing, testing};
 
 mod recent;
 mod transactions;
@@ -29,9 +29,13 @@ async fn node(settings: &[(&str, &str)]) -> TestNode {
 }
 
 async fn node_with(options: CompactionOptions, settings: &[(&str, &str)]) -> TestNode {
+    node_from(|config| config.options.compaction = options, settings).await
+}
+
+async fn node_from(change: impl FnOnce(&mut BrokerConfig), settings: &[(&str, &str)]) -> TestNode {
     let disk = Disk::new();
     let mut config = testing::start(&disk, BEGIN_MS);
-    config.options.compaction = options;
+    change(&mut config);
     config.options.timers.topics_check_ms = 200;
     let node = TestNode::new(testing::TestNode::start(config).await, disk, Arc::default());
     let mut all = setting_map(&[("cleanup_policy", "compact")]);

@@ -5,6 +5,7 @@
 //! so after a failure or a leader change it starts again.
 //!
 //! * `due`: decides whether a partition needs a sweep; `recent`: the records that it spares
+//! * `tombstones`: finds the deletions that must not wait for the dirty ratio
 //! * `sweep`: runs one sweep; `key_map`: its map; `rewrite`: its commands
 //! * `replica`: reads and proposals; `throttle`: the limit on processing time
 
@@ -15,6 +16,7 @@ mod replica;
 mod rewrite;
 mod sweep;
 mod throttle;
+mod tombstones;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,7 +24,7 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::{Backoff, LedPartitions, Node, Tasks};
-use kontiki_storage::id::PartitionId;
+use kontiki_storage::id::{Offset, PartitionId};
 use tokio::time::Instant;
 
 use self::replica::Replica;
@@ -42,6 +44,7 @@ pub(crate) async fn run(node: &Arc<Node>, metrics: &CompactionMetrics) {
         queues: Default::default(),
         scheduled: BTreeSet::new(),
         backoffs: BTreeMap::new(),
+        searched: BTreeMap::new(),
         sweeps: Tasks::default(),
     };
     let interval = Duration::from_millis(node.options.compaction.check_ms);
@@ -72,6 +75,7 @@ struct SweepOutcome {
     /// The index in [`Scheduler::queues`].
     queue: usize,
     partition: PartitionId,
+    searched_to: Offset,
     has_failed: bool,
 }
 
@@ -84,6 +88,8 @@ struct Scheduler {
     /// The partitions that are in a queue or being swept.
     scheduled: BTreeSet<PartitionId>,
     backoffs: BTreeMap<PartitionId, Retry>,
+    /// The [`Replica::searched_to`] of led partitions.
+    searched: BTreeMap<PartitionId, Offset>,
     sweeps: Tasks<SweepOutcome>,
 }
 
@@ -101,13 +107,17 @@ impl Scheduler {
     async fn enqueue_due(&mut self, mut led: Vec<(Shard, PartitionId)>) {
         let now = Instant::now();
         self.backoffs.retain(|id, it| self.scheduled.contains(id) || now < it.until + BACKOFF_MAX);
+        let still_led = led.iter().filter_map(|(_, id)| Some((*id, *self.searched.get(id)?)));
+        self.searched = still_led.collect();
         led.retain(|(_, id)| {
             !self.scheduled.contains(id) && self.backoffs.get(id).is_none_or(|it| it.until <= now)
         });
         let options = &self.node.options;
         for (index, (shard, partition)) in led.into_iter().enumerate() {
-            let replica = Replica { node: Arc::clone(&self.node), shard, partition };
-            if let Ok(Some(state)) = due::due_state(&replica, replica.now_ms()).await {
+            let searched_to = self.searched.get(&partition).copied().unwrap_or(Offset(0));
+            let node = Arc::clone(&self.node);
+            let replica = Replica { node, shard, partition, searched_to, lag_ms_max: None };
+            if let Ok(Some((_, state))) = due::due_state(&replica, replica.now_ms()).await {
                 let is_large = state.bytes > options.compaction.small_bytes_max;
                 self.scheduled.insert(replica.partition);
                 self.queues[usize::from(is_large)].pending.push_back(replica);
@@ -121,12 +131,13 @@ impl Scheduler {
     /// Starts the next sweep of each queue that has none running.
     fn start_sweeps(&mut self) {
         for (index, queue) in self.queues.iter_mut().enumerate().filter(|(_, it)| !it.is_running) {
-            let Some(replica) = queue.pending.pop_front() else { continue };
+            let Some(mut replica) = queue.pending.pop_front() else { continue };
             queue.is_running = true;
             let (metrics, throttle) = (self.metrics.clone(), self.throttle.clone());
             let task = Box::pin(async move {
                 let partition = replica.partition;
-                let has_failed = match Box::pin(sweep::run(&replica, &metrics, throttle)).await {
+                let swept = Box::pin(sweep::run(&mut replica, &metrics, throttle)).await;
+                let has_failed = match swept {
                     Ok(()) => false,
                     // A leader change, a move, a deleted topic or a changed policy is no failure.
                     Err(error) if error.is_moved() => false,
@@ -140,7 +151,12 @@ impl Scheduler {
                         true
                     }
                 };
-                SweepOutcome { queue: index, partition, has_failed }
+                SweepOutcome {
+                    queue: index,
+                    partition,
+                    searched_to: replica.searched_to,
+                    has_failed,
+                }
             });
             self.sweeps.spawn("sweep", task);
         }
@@ -149,6 +165,7 @@ impl Scheduler {
     fn record(&mut self, outcome: &SweepOutcome) {
         self.queues[outcome.queue].is_running = false;
         self.scheduled.remove(&outcome.partition);
+        self.searched.insert(outcome.partition, outcome.searched_to);
         let previous = self.backoffs.remove(&outcome.partition);
         if outcome.has_failed {
             let delay = BACKOFF.after(previous.map_or(Duration::ZERO, |it| it.delay));

@@ -80,3 +80,22 @@ async fn segment_configs_do_not_affect_other_topics() {
     wait_clean(&node).await;
     assert_eq!(log(&node).await, "1:a=2");
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_tombstone_makes_a_sweep_due_within_the_erasure_deadline() {
+    for delay in [("dirty_ratio_min", "0.9"), ("compaction_spares_recent", "true")] {
+        let node = node_from(|config| config.raft.erasure_deadline_ms = 60_000, &[]).await;
+        write(&node, &["a=1 b=1 c=1 d=1 e=1"]).await;
+        wait_clean(&node).await;
+        node.session.alter_topic("t", setting_map(&[delay]), Vec::new(), false).await.unwrap();
+        pass_seconds(1).await;
+        write(&node, &["b=2"]).await;
+        pass_seconds(20).await;
+        write(&node, &["a"]).await;
+        pass_seconds(10).await;
+        assert_eq!(log(&node).await, "0:a=1 1:b=1 2:c=1 3:d=1 4:e=1 5:b=2 6:a");
+        pass_seconds(10).await;
+        assert_eq!(log(&node).await, "2:c=1 3:d=1 4:e=1 5:b=2 6:a");
+        assert_eq!(node.metric("broker_compaction_sweeps_total"), 2);
+    }
+}

@@ -1,4 +1,4 @@
-//! Decides whether a partition needs a sweep, from at most three row lookups.
+//! Decides whether a partition needs a sweep, from at most four row lookups.
 
 use kontiki_shards::Error;
 use kontiki_state::accounting;
@@ -8,19 +8,30 @@ use kontiki_storage::id::Offset;
 
 use super::recent::Recent;
 use super::replica::Replica;
+use super::tombstones;
 
-/// Returns the partition's state if a sweep is due.
+/// The work that a partition needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Due {
+    Sweep,
+    /// A search for a tombstone, and a sweep if there is one.
+    Search,
+}
+
+/// Returns the partition's state if any work is due.
 pub(super) async fn due_state(
     replica: &Replica,
     now_ms: i64,
-) -> Result<Option<PartitionState>, Error> {
+) -> Result<Option<(Due, PartitionState)>, Error> {
     let Some(state) = replica.state().await? else { return Ok(None) };
     // A sweep also rewrites the clean batches, which a new index for lookups must read first.
     if state.lookups.is_some_and(|index| index.next < state.dirty_from()) {
         return Ok(None);
     }
-    let is_due = has_expired(&state, now_ms) || is_dirty(replica, &state, now_ms).await?;
-    Ok(is_due.then_some(state))
+    if has_expired(&state, now_ms) || is_dirty(replica, &state, now_ms).await? {
+        return Ok(Some((Due::Sweep, state)));
+    }
+    Ok(tombstones::needs_search(replica, &state, now_ms).await?.then_some((Due::Search, state)))
 }
 
 /// Whether a sweep would remove the oldest tombstone or marker. The last stable record stays.

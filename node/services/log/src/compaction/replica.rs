@@ -11,6 +11,7 @@ use kontiki_shards::wire::Isolation;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions, Routing, is_ready_leader, memory};
 use kontiki_state::partition::read::{self, AbortedRange, BatchReadPlan, FetchLimit};
 use kontiki_state::partition::{Command, PartitionState, Reply};
+use kontiki_state::settings::UNLIMITED;
 use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::payload::PayloadRef;
@@ -27,6 +28,10 @@ pub(super) struct Replica {
     pub(super) node: Arc<Node>,
     pub(super) shard: Shard,
     pub(super) partition: PartitionId,
+    /// The dirty batches below this offset have no tombstone.
+    pub(super) searched_to: Offset,
+    /// Lowers the topic's `compaction_lag_ms_max`, because a tombstone is due.
+    pub(super) lag_ms_max: Option<i64>,
 }
 
 /// Consecutive batches of a partition.
@@ -69,7 +74,11 @@ impl Replica {
         if !is_ready_leader(&self.shard) || self.node.is_stopping() {
             return Ok(None);
         }
-        let state = rows.partition(self.partition)?;
+        let mut state = rows.partition(self.partition)?;
+        if let (Some(state), Some(limit)) = (&mut state, self.lag_ms_max) {
+            let own = &mut state.settings.compaction_lag_ms_max;
+            *own = if *own == UNLIMITED { limit } else { limit.min(*own) };
+        }
         Ok(state.filter(|state| state.is_live() && state.settings.is_compacted()))
     }
 

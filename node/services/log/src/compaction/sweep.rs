@@ -13,25 +13,31 @@ use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, PartitionState, RemovedTombstones, read};
 use kontiki_storage::id::{Offset, ProducerId};
 
-use super::due;
+use super::due::{self, Due};
 use super::key_map::KeyMap;
 use super::recent::Recent;
 use super::replica::{PageBatch, Replica};
 use super::rewrite::{Change, PendingChanges};
 use super::throttle::Throttle;
+use super::tombstones;
 use crate::isolation::BatchKind;
 use crate::metrics::CompactionMetrics;
 
 /// Sweeps a partition, if a sweep is still due. If the disk is too full to replace batches, the
 /// sweep still deletes whole batches, and then fails.
 pub(super) async fn run(
-    replica: &Replica,
+    replica: &mut Replica,
     metrics: &CompactionMetrics,
     mut throttle: Throttle,
 ) -> Result<(), Error> {
     let now_ms = replica.now_ms();
-    let Some(state) = due::due_state(replica, now_ms).await? else { return Ok(()) };
+    let mut due = due::due_state(replica, now_ms).await?;
     throttle.restart();
+    if let Some((Due::Search, state)) = &due {
+        tombstones::search(replica, state, now_ms, &mut throttle).await?;
+        due = due::due_state(replica, now_ms).await?;
+    }
+    let Some((Due::Sweep, state)) = due else { return Ok(()) };
     let mut sweep = Sweep {
         replica,
         metrics,
