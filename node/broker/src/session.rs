@@ -36,7 +36,7 @@
 //! ends waiting calls whose client has lost access. `audit` writes changes and denials to the audit
 //! log. `routes` checks the permissions on every destination that a setting names. `spans`
 //! starts the trace spans of requests with messages. `redaction` removes the names of objects that
-//! the client may not describe from responses.
+//! the client may not describe from responses. `encryption` refuses untrue attributes.
 
 mod access;
 mod activity;
@@ -48,6 +48,7 @@ mod connections;
 mod conversion;
 mod definitions;
 mod diagnosis;
+mod encryption;
 mod events;
 mod exchanges;
 mod feeds;

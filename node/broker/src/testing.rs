@@ -126,6 +126,16 @@ impl TestNode {
         self.broker.session(Listener::unnamed(Protocol::Grpc), Client::anonymous())
     }
 
+    /// Creates a queue without the checks of a session, as a release without them did.
+    ///
+    /// # Panics
+    /// The queue exists or is invalid.
+    pub async fn create_queue_unchecked(&self, create: kontiki_queues::Create) {
+        let queues = &self.broker.services.queues;
+        let created = queues.create_queue(create, kontiki_topics::Locator::Balanced, |_| Ok(()));
+        Box::pin(created).await.expect("the queue is new and valid");
+    }
+
     /// Creates a user, without an audit entry. An empty `password` means no password.
     ///
     /// # Panics

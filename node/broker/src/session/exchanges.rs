@@ -48,6 +48,7 @@ impl Session {
         let call =
             call.ensure(self.check_route(verb, source, requested.map(Destination::exchange)))?;
         let call = call.ensure(self.check_labels(create.labels.keys().map(String::as_str)))?;
+        let call = call.ensure(self.check_exchange_encryption(&create.name, &create.labels))?;
         let call = call.ensure(refuse_placeholder("alternate", requested))?;
         let result = self.services.queues.create_exchange(create).await;
         call.finish(result)
@@ -66,6 +67,7 @@ impl Session {
         let is_kept = named == Some(HIDDEN);
         let named = named.filter(|_| !is_kept);
         let call = call.ensure(self.check_route(verb, source, named.map(Destination::exchange)))?;
+        let call = call.ensure(self.check_exchange_encryption(&alter.name, &alter.labels))?;
         if is_kept {
             match self.services.queues.describe_exchange(&alter.name).await {
                 Ok(found) => alter.alternate.clone_from(&found.exchange.alternate),
@@ -94,6 +96,7 @@ impl Session {
         let detail = || format!("set={:?} remove={remove:?}", set.keys());
         let call = self.caller.start_with(Verb::AlterExchange, name, detail)?;
         let call = call.ensure(self.check_labels(set.keys().map(String::as_str)))?;
+        let call = call.ensure(self.check_exchange_encryption(name, &set))?;
         let result = self.services.queues.label_exchange(name, set, remove, expected).await;
         call.finish(result)
     }

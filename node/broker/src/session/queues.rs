@@ -80,7 +80,11 @@ impl Session {
         let call = call.ensure(refuse_placeholders(&create.settings))?;
         let call =
             call.ensure(self.check_schema_subject(Verb::CreateQueue, &create.settings).await)?;
-        let permit = |settings: &QueueSettings| permit((Kind::Queue, &name), settings);
+        let permit = |settings: &QueueSettings| {
+            let stored = self.services.queues.queue_info(&name).ok();
+            self.check_encryption(stored.as_ref().map(|it| &it.settings.labels), &settings.labels)?;
+            permit((Kind::Queue, &name), settings)
+        };
         call.finish(Box::pin(self.services.queues.create_queue(create, locator, permit)).await)
     }
 
@@ -126,6 +130,7 @@ impl Session {
                     format!("the settings of queue {name:?} have changed; read them again");
                 return Err(Error::new(ErrorKind::Conflict, Code::QUEUE_SETTINGS_CHANGED, detail));
             }
+            self.check_encryption(Some(&old.labels), &new.labels)?;
             let [old, new] = [old, new].map(Destination::dead_letter);
             let changed = new.filter(|_| new != old);
             self.check_route(Verb::AlterQueue, (Kind::Queue, name), changed).map_err(|mut error| {

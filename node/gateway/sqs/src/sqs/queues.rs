@@ -79,6 +79,7 @@ fn check_same_attributes(
     // The cluster's health warns only about queues that store the attribute.
     let is_stored = queue.settings.labels.contains_key("sqs.SqsManagedSseEnabled");
     if wants_sse && !is_stored && !call.session.is_encrypted_at_rest() {
+        call.session.require_encryption("SqsManagedSseEnabled")?;
         tracing::warn!(
             queue = %queue.name,
             "CreateQueue requested encryption, but the existing queue is not encrypted: turn \

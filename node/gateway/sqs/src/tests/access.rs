@@ -11,7 +11,7 @@ use kontiki_state::catalog::access::{ADMINISTRATOR, WRITER};
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Value, json};
 
-use super::node::{HttpResponse, TestNode, post, wait_until};
+use super::node::{HttpResponse, TestNode, now_ms, post, wait_until};
 use super::sns::TOPIC;
 use crate::names::RESERVED;
 use crate::signature::Signature;
@@ -365,5 +365,39 @@ async fn a_subscription_names_no_hidden_queue() {
     for action in ["SetSubscriptionAttributes", "Unsubscribe"] {
         let denial = ann.sns_response(action, &set).await;
         assert!(denial.outcome() != OK && !denial.body.contains("secret"), "{}", denial.body);
+    }
+}
+
+#[tokio::test]
+async fn only_a_new_request_for_a_missing_encryption_is_refused() {
+    const REFUSED: &str = "400 AWS.SimpleQueueService.UnsupportedOperation";
+    let create = |queue, attributes: &Value| json!({"QueueName": queue, "Attributes": attributes});
+    let (key, managed) = (json!({"KmsMasterKeyId": "a"}), json!({"SqsManagedSseEnabled": "true"}));
+    let topic_key = |id| [("AttributeName", "KmsMasterKeyId"), ("AttributeValue", id)];
+    for is_encrypted in [false, true] {
+        let access = access::Options { enabled: true, ..access::Options::default() };
+        let mut config = BrokerConfig { access, ..testing::start(&Disk::new(), now_ms()) };
+        config.spec.labels.insert("storage.volume_encrypted".to_owned(), is_encrypted.to_string());
+        let node = TestNode::start_from(Options::default(), config).await;
+        let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
+        // Bypass the session, as for a queue from before the logins.
+        let settings = [("label.sqs.KmsMasterKeyId".to_owned(), "a".to_owned())].into();
+        let queue = "jobs".to_owned();
+        let stored = Create { queue, settings, validate_only: false, if_not_exists: false };
+        node.create_queue_unchecked(stored).await;
+        assert_eq!(root.call("CreateQueue", create("jobs", &key)).await, OK);
+        assert_eq!(root.call("SetQueueAttributes", json!({"Attributes": key})).await, OK);
+        assert_eq!(root.call("CreateQueue", create("plain", &json!({}))).await, OK);
+        let expected = if is_encrypted { OK } else { REFUSED };
+        for (queue, attributes) in [("a", &key), ("b", &managed), ("plain", &managed)] {
+            assert_eq!(root.call("CreateQueue", create(queue, attributes)).await, expected);
+        }
+        assert_eq!(root.call("SetQueueAttributes", json!({"Attributes": managed})).await, expected);
+        let label = [("label.sqs.KmsMasterKeyId".to_owned(), "b".to_owned())].into();
+        let altered = node.session().alter_queue("plain", label, Vec::new(), false).await;
+        assert_eq!(altered.is_ok(), is_encrypted);
+        assert_eq!(root.sns("CreateTopic", &[("Name", "news")]).await, OK);
+        assert_eq!(root.sns("SetTopicAttributes", &topic_key("a")).await == OK, is_encrypted);
+        assert_eq!(root.sns("SetTopicAttributes", &topic_key("")).await, OK);
     }
 }
