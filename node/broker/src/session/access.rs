@@ -98,6 +98,17 @@ impl Session {
         call.finish(result)
     }
 
+    /// Gives an imported user whose password was not exported one that nothing matches.
+    ///
+    /// # Errors
+    /// The user does not exist, or the catalog is unavailable.
+    #[boxed]
+    pub async fn mark_password_lost(&self, name: String) -> Result<(), Error> {
+        let call = self.caller.start_with(Verb::AlterUser, &name, || "password=lost".to_owned())?;
+        let result = self.caller.auth.mark_password_lost(name).await;
+        call.finish(result)
+    }
+
     /// Sets a user's password from a RabbitMQ password hash.
     ///
     /// # Errors
@@ -121,7 +132,12 @@ impl Session {
     /// The user does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
-        let call = self.caller.start(Verb::DeleteUser, &name)?;
+        let detail = || {
+            let numbers = self.caller.auth.allow_rules(&name).into_iter().map(|row| row.number);
+            let rules = Vec::from_iter(numbers);
+            if rules.is_empty() { String::new() } else { format!("rules={rules:?}") }
+        };
+        let call = self.caller.start_with(Verb::DeleteUser, &name, detail)?;
         let result = self.caller.auth.delete_user(name).await;
         call.finish(result)
     }

@@ -32,7 +32,7 @@ impl Session {
         let call = self.caller.start(Verb::ListConnections, "")?;
         let call = call.ensure(self.caller.client.require_current_rights())?;
         if !self.sees_all_connections() {
-            let own = self.caller.client.principal().name();
+            let own = self.caller.client.user().unwrap_or_default();
             // An empty name in a query matches every user.
             if own.is_empty() || !(query.user.is_empty() || query.user == own) {
                 return call.finish(Ok(ConnectionList::default()));

@@ -31,7 +31,7 @@ pub fn options(directory: &Path) -> access::Options {
     access::Options {
         enabled: true,
         jwks_file: Some(file),
-        token_audience: Some("kontiki".to_owned()),
+        token_audience: Some("kontiki".into()),
         password_iterations: 4_096,
         ..access::Options::default()
     }

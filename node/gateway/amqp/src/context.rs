@@ -40,6 +40,8 @@ pub(crate) struct ConnectionContext {
     host: watch::Sender<Arc<VirtualHost>>,
     /// A copy of [`VirtualHost::may_impersonate`], so that a publish does not lock `host`.
     may_impersonate: AtomicBool,
+    /// The `user-id` that identifies the client's messages.
+    user_id: String,
     blocks: AtomicUsize,
 }
 
@@ -60,6 +62,7 @@ impl ConnectionContext {
             output: Output::new(&memory),
             memory,
             registration,
+            user_id: host.session().client().user_id(&user),
             user,
             frame_max,
             backlog: Gauge::new(options.unconfirmed_bytes_max),
@@ -87,7 +90,7 @@ impl ConnectionContext {
 
     /// Returns the only `user-id` that the client may publish with; `None` if it may use any.
     pub(crate) fn required_user_id(&self) -> Option<&str> {
-        (!self.may_impersonate.load(Ordering::Relaxed)).then_some(self.user.as_str())
+        (!self.may_impersonate.load(Ordering::Relaxed)).then_some(self.user_id.as_str())
     }
 
     /// Updates the information that this node reports about one channel of the connection.

@@ -82,7 +82,7 @@ impl Login {
             provider: Provider::new("", &issuer, options)?.with_client(client_id, options)?,
             url,
             scopes: options.oidc_scopes.clone(),
-            uses_id_token: access.token_audience.as_ref() == Some(client_id),
+            uses_id_token: access.token_audience.iter().any(|it| it.as_slice().contains(client_id)),
         }))
     }
 

@@ -101,7 +101,7 @@ async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {
     let caller = tokio::select! {
         biased;
         error = gateway.broker.draining() => Err(error),
-        caller = Caller::new(&gateway, line.clone()) => caller,
+        caller = async { Caller::new(&gateway, line.clone()) } => caller,
     };
     let caller = match caller {
         Ok(caller) => caller,

@@ -69,8 +69,8 @@ impl Caller {
     /// Creates the state of a new connection, and authenticates it if SASL is not required.
     ///
     /// # Errors
-    /// The user's connection limit is reached, or the client certificate is rejected.
-    pub(crate) async fn new(gateway: &Arc<Gateway>, line: PeerInfo) -> Result<Self, Error> {
+    /// The user's connection limit is reached.
+    pub(crate) fn new(gateway: &Arc<Gateway>, line: PeerInfo) -> Result<Self, Error> {
         let gateway = Arc::clone(gateway);
         let client = watch::Sender::new(Client::anonymous());
         let mut caller =
@@ -83,8 +83,8 @@ impl Caller {
         let certificate = caller.line.certificate().map(str::to_owned);
         let credentials =
             certificate.as_deref().map_or(Credentials::Missing, Credentials::Certificate);
-        if !authenticator.is_enabled() || certificate.is_some() {
-            let entry = authenticator.authenticate(credentials, caller.ip()).await?;
+        // A refused certificate is no failed login yet, because SASL may follow.
+        if let Some(entry) = authenticator.authenticate_cached(credentials, caller.ip()) {
             caller.admit(entry)?;
         }
         Ok(caller)
@@ -125,6 +125,16 @@ impl Caller {
     /// Whether the client is authenticated.
     pub(crate) fn is_authenticated(&self) -> bool {
         self.authentication.is_some()
+    }
+
+    /// Returns the reason for refusing a request of a client that is not authenticated. Audits the
+    /// refusal of its certificate, for which the protocol has no response.
+    pub(crate) fn refuse(&self, key: ApiKey) -> CloseReason {
+        let protocol = self.gateway.listener.protocol.name();
+        let authenticator = self.gateway.broker.authenticator().with_protocol(protocol);
+        let refusal = |name| authenticator.authenticate_certificate(name, self.ip()).err();
+        let refusal = self.line.certificate().and_then(refusal).map(|error| error.detail);
+        CloseReason(refusal.unwrap_or_else(|| format!("authentication required for {key:?}")))
     }
 
     /// Whether the next frame is a raw SASL token without a request header.

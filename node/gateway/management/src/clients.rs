@@ -120,7 +120,11 @@ async fn query_nodes(
     close: Option<String>,
 ) -> Vec<Value> {
     let required_tag = if close.is_some() { Tag::Administrator } else { Tag::Monitoring };
-    let user = (!call.has_tag(required_tag)).then(|| call.user().to_owned());
+    let user = match call.session.client().user() {
+        _ if call.has_tag(required_tag) => None,
+        Some(user) => Some(user.to_owned()),
+        None => return Vec::new(),
+    };
     let filter = filter.iter().map(|(at, text)| ((*at).to_owned(), (*text).to_owned())).collect();
     ClientQuery { rows, user, filter, close }.send(call).await
 }

@@ -35,7 +35,8 @@ pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) ->
     let properties = properties::read(body)?;
     if let Principal::User(user) = host.session().client().principal()
         && !host.may_impersonate()
-        && let Some(named) = properties.user_id().as_ref().filter(|it| it.as_str() != &**user)
+        && let user = host.session().client().user_id(user)
+        && let Some(named) = properties.user_id().as_ref().filter(|it| it.as_str() != user)
     {
         return Err(ApiError::bad_request(format!(
             "user_id property set to '{named}' but authenticated user was '{user}'"

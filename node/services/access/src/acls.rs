@@ -11,6 +11,8 @@ use kontiki_state::catalog::access::{
 };
 use kontiki_state::catalog::kafka::Acl;
 
+use crate::roles::is_certificate_user;
+
 /// Returns the rights that an ACL allows or denies on its resource, apart from the configs.
 pub(crate) fn resource_rights(acl: &Acl) -> Rights {
     let named = acl.named_rights();
@@ -113,8 +115,8 @@ pub(crate) fn check_user(name: &str) -> Result<(), Error> {
             "1 to 255 bytes without control characters"
         } else if is_user_pattern(name) {
             "an exact name without \"*\""
-        } else if name.split(',').any(is_common_name) {
-            "only the value of CN: a certificate's common name is the user name"
+        } else if name.split(',').any(is_common_name) && !is_certificate_user(name) {
+            "CN=NAME alone: only its common name identifies a certificate"
         } else {
             return Ok(());
         };

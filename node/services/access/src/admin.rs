@@ -5,18 +5,24 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use kontiki_shards::{Error, boxed};
-use kontiki_state::catalog::access::{Password, Quota, QuotaChange, Role, Rule, RuleRow, User};
+use futures_util::future::join_all;
+use kontiki_shards::{Error, Kind, boxed};
+use kontiki_state::catalog::access::{
+    Password, Quota, QuotaChange, Role, Rule, RuleRow, RuleSubject, User,
+};
 use kontiki_state::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Origin, Reply};
 
 use crate::authenticator::random;
 use crate::options::BYTES_PER_S_MIN;
+use crate::roles::is_certificate_user;
 use crate::{Authenticator, acls, password, rules};
 
 /// Minimum password length, in bytes.
 pub const PASSWORD_BYTES_MIN: usize = 8;
 /// Maximum password length, in bytes.
 const PASSWORD_BYTES_MAX: usize = 1_024;
+/// Maximum number of rules whose deletions are in flight together.
+const CONCURRENT_DELETIONS_MAX: usize = 100;
 
 /// A request to create a user.
 #[derive(Clone, Default)]
@@ -70,9 +76,11 @@ impl Authenticator {
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
         let NewUser { name, password, roles, quota } = new;
         check_quota(quota)?;
+        rules::check_spaces("user", &name)?;
+        self.check_not_in_file(&name)?;
         let password = match password.as_str() {
             "" => None,
-            text => Some(self.hash_password(text, None).await?),
+            text => Some(self.hash_password(&name, text).await?),
         };
         self.propose_change(Command::CreateUser(CreateUser { name, password, roles, quota })).await
     }
@@ -88,7 +96,7 @@ impl Authenticator {
         check_quota(quota)?;
         let password = match password {
             None => None,
-            Some(text) => Some(self.hash_password(&text, self.password(&name)).await?),
+            Some(text) => Some(self.hash_password(&name, &text).await?),
         };
         let alter = AlterUser { name, password, roles, disabled, quota, ..AlterUser::default() };
         self.propose_change(Command::AlterUser(alter)).await
@@ -139,6 +147,19 @@ impl Authenticator {
         self.propose_change(Command::AlterUser(alter)).await
     }
 
+    /// Gives a user whose password was not exported one that nothing matches, so that no token or
+    /// certificate reaches the user.
+    ///
+    /// # Errors
+    /// The user does not exist, or the catalog is unavailable.
+    #[boxed]
+    pub async fn mark_password_lost(&self, name: String) -> Result<(), Error> {
+        check_password_owner(&name)?;
+        let password = Some(Password::placeholder());
+        let alter = AlterUser { name, password, ..AlterUser::default() };
+        self.propose_change(Command::AlterUser(alter)).await
+    }
+
     /// Sets a user's password from a RabbitMQ password hash.
     ///
     /// # Errors
@@ -149,7 +170,7 @@ impl Authenticator {
         let format = password::parse_imported(hash);
         let format =
             format.ok_or_else(|| Error::invalid("password_hash", "malformed", expected))?;
-        let keys = self.hash_password(hash, self.password(&name)).await?;
+        let keys = self.hash_password(&name, hash).await?;
         let password = Some(Password { imported: Some(format), ..keys });
         self.propose_change(Command::AlterUser(AlterUser {
             name,
@@ -159,13 +180,53 @@ impl Authenticator {
         .await
     }
 
-    /// Deletes a user.
+    /// Deletes a user and all that it is allowed, so that nobody who takes its name gets that.
+    /// Its deny rules remain.
     ///
     /// # Errors
-    /// The user does not exist, or the catalog is unavailable.
+    /// The user does not exist, or the catalog is unavailable. Some rules may be deleted then.
     #[boxed]
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
+        self.node().catalog_barrier(self.node().default_deadline()).await?;
+        // The user goes last, so that an interrupted deletion can be repeated.
+        if self.access().user(&name).is_some() {
+            self.delete_rules(self.allow_rules(&name)).await?;
+        }
         self.propose_change(Command::DeleteUser { name }).await
+    }
+
+    /// Returns the allow rules and ACLs that name `user`.
+    #[must_use]
+    pub fn allow_rules(&self, user: &str) -> Vec<Arc<RuleRow>> {
+        let access = self.access();
+        let rules = access.rules_of(RuleSubject::User(user.to_owned()));
+        rules.filter(|row| row.rule.allow).cloned().collect()
+    }
+
+    pub(crate) async fn delete_rules(&self, rows: Vec<Arc<RuleRow>>) -> Result<(), Error> {
+        for chunk in rows.chunks(CONCURRENT_DELETIONS_MAX) {
+            let deadline = self.node().default_deadline();
+            let delete = |row: &Arc<RuleRow>| {
+                self.node().call_catalog(Command::DeleteRule { number: row.number }, deadline)
+            };
+            let mut errors = join_all(chunk.iter().map(delete)).await.into_iter();
+            if let Some(error) =
+                errors.find_map(|it| it.err().filter(|it| it.kind != Kind::NotFound))
+            {
+                return Err(error);
+            }
+        }
+        self.node().sync_catalog_all().await;
+        Ok(())
+    }
+
+    /// Refuses a name in the administrator file, whose password would take precedence.
+    pub(crate) fn check_not_in_file(&self, user: &str) -> Result<(), Error> {
+        if !self.secrets().is_administrator(user) {
+            return Ok(());
+        }
+        let expected = "another name: this one has its password in access.administrator_file";
+        Err(Error::invalid("user", format_args!("{user:?}"), expected))
     }
 
     /// Creates an access key. Returns its id and its secret, which cannot be retrieved later.
@@ -207,6 +268,7 @@ impl Authenticator {
     /// The name is invalid, the role exists, or the catalog is unavailable.
     #[boxed]
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
+        rules::check_spaces("role", &name)?;
         self.propose_change(Command::CreateRole { name }).await
     }
 
@@ -227,8 +289,7 @@ impl Authenticator {
     #[boxed]
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
         self.node().check_level(|level| rules::check_level(&rule, level))?;
-        let exists = || self.node().catalog.read(|catalog| rules::matches_existing(&rule, catalog));
-        rules::check_effect(&rule, exists)?;
+        self.node().catalog.read(|catalog| rules::check_meaning(&rule, catalog))?;
         rules::log_warning(&rule);
         let deadline = self.node().default_deadline();
         let reply = self.node().call_catalog(Command::AddRule { rule }, deadline).await?;
@@ -300,17 +361,11 @@ impl Authenticator {
         Ok(())
     }
 
-    fn password(&self, name: &str) -> Option<Password> {
-        self.access().user(name)?.password.clone()
-    }
-
-    /// Hashes a password, but reuses `current` if it matches. Provisioning tools set the same
-    /// password on every run, and a new hash would close the user's connections.
-    async fn hash_password(
-        &self,
-        text: &str,
-        current: Option<Password>,
-    ) -> Result<Password, Error> {
+    /// Hashes a password of `user`, but reuses the current hash if it matches. Provisioning tools
+    /// set the same password on every run, and a new hash would close the user's connections.
+    async fn hash_password(&self, user: &str, text: &str) -> Result<Password, Error> {
+        check_password_owner(user)?;
+        let current = self.access().user(user).and_then(|user| user.password.clone());
         if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&text.len()) {
             let expected = format!("{PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} bytes");
             return Err(Error::invalid("password length", text.len(), &expected));
@@ -327,6 +382,14 @@ impl Authenticator {
         let hash_password = tokio::task::spawn_blocking(hash).await;
         hash_password.map_err(|_| Error::internal("failed to hash the password"))
     }
+}
+
+pub(crate) fn check_password_owner(user: &str) -> Result<(), Error> {
+    if !is_certificate_user(user) {
+        return Ok(());
+    }
+    let expected = "no password, because this name stands for a certificate: use --no-password";
+    Err(Error::invalid("user", format_args!("{user:?}"), expected))
 }
 
 fn check_quota(quota: Option<Quota>) -> Result<(), Error> {

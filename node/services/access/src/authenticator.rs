@@ -31,9 +31,10 @@ use crate::issuers::Issuers;
 use crate::options::Options;
 use crate::password;
 use crate::rate_limit::RateLimits;
+use crate::roles::LoginKind;
 use crate::usage::Usage;
 
-/// Interval between checks of the administrator and JWKS files for changes.
+/// Interval between checks of the credential files for changes.
 const FILE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum entries in each cache. The login cache avoids hashing a password for every request.
 const CACHE_ENTRIES_MAX: usize = 10_000;
@@ -65,8 +66,8 @@ pub struct AuthenticatedClient {
     pub expires_s: Option<u64>,
 }
 
-/// Key of the identity cache: a user name, and the roles listed in its token if it has one.
-type IdentityKey = (String, Option<Vec<String>>);
+/// Key of the identity cache.
+type IdentityKey = (String, LoginKind);
 
 /// Key of the login cache: the client's IP address and the hash of its credentials. A cache hit
 /// bypasses the throttling of failed logins, so it must not be usable from other addresses.
@@ -90,7 +91,6 @@ struct Inner {
     /// Incremented on every change to users, roles, rules or credential files.
     epoch: watch::Sender<u64>,
     inheritance: Mutex<InheritanceCache>,
-    /// Cached identities, by user name and token roles.
     identities: RwLock<HashMap<IdentityKey, Cached<Identity>>>,
     logins: RwLock<HashMap<LoginKey, Cached<Login>>>,
     /// Random HMAC key for the login cache's keys, so that they do not reveal passwords.
@@ -127,7 +127,8 @@ impl Authenticator {
     /// A file is unreadable or invalid, or the audit file is not writable.
     pub fn new(node: &Arc<Node>, options: Options) -> Result<Self, String> {
         let mut files = SecretFiles::default();
-        let secrets = files.read(&options)?.unwrap_or_default();
+        let mut secrets = Secrets::default();
+        files.load(&options, &mut secrets).1?;
         let audit = AuditLog::open(options.audit_file.as_deref())
             .map_err(|error| format!("access.audit_file is not writable: {error}"))?;
         let issuers = Issuers::new(&options);
@@ -228,8 +229,7 @@ impl Authenticator {
                         Ok(()) => last_error.clear(),
                         Err(why) if why == last_error => {}
                         Err(why) => {
-                            tracing::error!(%why, "failed to reload an [access] file; keeping the \
-                                 previous contents");
+                            tracing::error!(%why, "failed to reload an [access] file");
                             last_error = why;
                         }
                     }
@@ -239,18 +239,27 @@ impl Authenticator {
     }
 
     fn has_files(&self) -> bool {
-        self.0.options.administrator_file.is_some() || self.accepts_tokens()
+        let Options { administrator_file, metrics_token_file, .. } = &self.0.options;
+        administrator_file.is_some() || metrics_token_file.is_some() || self.accepts_tokens()
     }
 
     fn read_files(&self) -> Result<(), String> {
         let mut files = self.0.files.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(secrets) = files.read(&self.0.options)? {
+        let mut secrets = Secrets::clone(&self.secrets());
+        let (has_changed, result) = files.load(&self.0.options, &mut secrets);
+        if has_changed {
             self.0.issuers.load(&secrets);
             *self.0.secrets.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(secrets);
             tracing::info!("reloaded [access] files");
             self.invalidate_caches();
         }
-        Ok(())
+        result
+    }
+
+    /// Whether `token` is in `access.metrics_token_file`.
+    #[must_use]
+    pub fn is_metrics_token(&self, token: &str) -> bool {
+        self.secrets().is_metrics_token(token)
     }
 
     /// Invalidates all cached identities and logins, by incrementing the access-change counter.
@@ -349,7 +358,7 @@ impl Authenticator {
                 "authentication required: provide a user name and password, an access key, a token \
                  or a client certificate",
             )),
-            Credentials::Certificate(name) => self.check_certificate(name),
+            Credentials::Certificate(name) => return self.authenticate_certificate(name, from),
             Credentials::Token(token) => Box::pin(self.check_token(token)).await,
             Credentials::Password { name, password } => {
                 self.check_password(credentials, name, password, from).await
@@ -367,6 +376,19 @@ impl Authenticator {
             }
             logins.insert((from, key), (epoch, Arc::clone(&login)));
         }
+        Ok(self.authenticated_client(login, from))
+    }
+
+    /// Authenticates a client by the name in its verified certificate.
+    ///
+    /// # Errors
+    /// `Denied` with code `NOT_AUTHENTICATED`.
+    pub fn authenticate_certificate(
+        &self,
+        name: &str,
+        from: Option<IpAddr>,
+    ) -> Result<AuthenticatedClient, Error> {
+        let login = self.record_login(self.check_certificate(name), name, from)?;
         Ok(self.authenticated_client(login, from))
     }
 
@@ -393,7 +415,7 @@ impl Authenticator {
                 resource: ("user", name),
                 allowed: false,
                 outcome: error.kind.name(),
-                detail: error.detail.strip_prefix(token::INVALID_TOKEN).unwrap_or_default(),
+                detail: error.detail.strip_prefix(token::INVALID_TOKEN).unwrap_or(&error.detail),
             });
         })
     }
@@ -418,7 +440,7 @@ impl Authenticator {
     ) -> Result<AuthenticatedClient, Error> {
         let found = if let Some(credential) = verified {
             self.0.failures.reset(from, name);
-            self.log_in(name, &[], Arc::new(credential))
+            self.log_in(name, &LoginKind::Password, Arc::new(credential))
         } else {
             self.0.failures.add(from, name);
             Err(wrong_password(name))
@@ -434,7 +456,7 @@ impl Authenticator {
     }
 
     fn check_certificate(&self, name: &str) -> Result<Arc<Login>, Error> {
-        self.log_in(name, &[], Arc::new(Credential::Certificate))
+        self.log_in(name, &LoginKind::Certificate, Arc::new(Credential::Certificate))
     }
 
     async fn check_password(
@@ -448,7 +470,9 @@ impl Authenticator {
         match self.verify_password(credentials, name, password, from).await? {
             Some((owner, credential)) => {
                 self.0.failures.reset(from, name);
-                self.log_in(&owner, &[], credential)
+                let is_key = matches!(*credential, Credential::AccessKey { .. });
+                let kind = if is_key { LoginKind::AccessKey } else { LoginKind::Password };
+                self.log_in(&owner, &kind, credential)
             }
             // This node's catalog may not contain a new user yet, so do not count this as a failed
             // login.

@@ -9,8 +9,8 @@ use crate::options::IssuerOptions;
 /// A role that stands for unknown roles. The deny rules of all roles apply to it. It is a name, so
 /// that it lasts wherever a user's roles are stored, as with a feed or a redrive.
 pub(crate) const UNKNOWN_ROLES: &str = "(unknown roles)";
-/// Such a role for a token with the name of a local user. It withholds that user's permissions in
-/// virtual hosts.
+/// Such a role for a token or certificate that has the name of a user whom it does not reach. It
+/// withholds that user's allow rules and permissions.
 pub(crate) const OTHER_USER: &str = "(other user)";
 /// Marks the owner of a feed as a token, whose name may later be that of a local user.
 pub(crate) const TOKEN: &str = "(token)";
@@ -21,8 +21,8 @@ pub(crate) const DENY_ONLY: &str = "(deny only) ";
 #[derive(Debug, Default)]
 pub(crate) struct ClaimedRoles<'a> {
     pub(crate) names: BTreeSet<&'a str>,
-    /// The strings that were split into some of `names`. Each may be meant as one name.
-    pub(crate) split: BTreeSet<&'a str>,
+    /// The other reading of each string with spaces: its words, or the whole. Denials apply.
+    pub(crate) deny_only: BTreeSet<&'a str>,
 }
 
 /// The configured paths of the claims that identify a token's user.
@@ -30,14 +30,12 @@ pub(crate) struct ClaimedRoles<'a> {
 pub(crate) struct ClaimPaths {
     name: String,
     roles: Vec<String>,
-    splits_roles: bool,
 }
 
 impl ClaimPaths {
     pub(crate) fn new(options: &IssuerOptions) -> Self {
         let name = options.name_claim.as_deref().unwrap_or("sub").to_owned();
-        let splits_roles = options.split_roles.unwrap_or(true);
-        Self { name, roles: options.roles_claims.clone(), splits_roles }
+        Self { name, roles: options.roles_claims.clone() }
     }
 
     /// Returns the user name.
@@ -46,7 +44,9 @@ impl ClaimPaths {
     /// The claim is missing, empty or not a string, or it is an unverified email address.
     pub(crate) fn name<'a>(&self, claims: &'a Map<String, Value>) -> Result<&'a str, String> {
         let name = find(claims, &self.name).and_then(Value::as_str).filter(|name| !name.is_empty());
-        let name = name.ok_or_else(|| format!("claim {} is missing or empty", self.name))?;
+        let name = name.ok_or_else(|| {
+            format!("claim {} is missing or empty: name users by a claim that it has", self.name)
+        })?;
         // Entra ID has its own claim for this.
         let verified = claims.get("email_verified").or_else(|| claims.get("xms_edov"));
         let email = claims.get("email").and_then(Value::as_str);
@@ -76,15 +76,20 @@ impl ClaimPaths {
         })
     }
 
-    /// Returns the roles. Each claim is a JSON array or a string.
+    /// Returns the roles. Each claim is a JSON array or a string. Only OAuth's scopes are lists of
+    /// words (RFC 8693, section 4.2); any other string is one name, such as a user's only group.
     pub(crate) fn roles<'a>(&self, claims: &'a Map<String, Value>) -> ClaimedRoles<'a> {
         let mut roles = ClaimedRoles::default();
-        for claim in self.roles.iter().filter_map(|path| find(claims, path)) {
+        for (path, claim) in self.roles.iter().filter_map(|it| Some((it, find(claims, it)?))) {
             match claim {
                 Value::Array(values) => roles.names.extend(values.iter().filter_map(Value::as_str)),
-                Value::String(text) if self.splits_roles && text.contains(char::is_whitespace) => {
-                    roles.names.extend(text.split_whitespace());
-                    roles.split.insert(text);
+                Value::String(text) if text.contains(char::is_whitespace) => {
+                    let (words, whole) = match path.as_str() {
+                        "scope" | "scp" => (&mut roles.names, &mut roles.deny_only),
+                        _ => (&mut roles.deny_only, &mut roles.names),
+                    };
+                    words.extend(text.split_whitespace());
+                    whole.insert(text);
                 }
                 Value::String(name) => roles.names.extend([name.as_str()]),
                 Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => {}
@@ -126,6 +131,8 @@ mod tests {
             "https://example.com/roles": ["crew"],
             "https://example.com/claims": { "roles": "one two" },
             "groups": ["/shop/night shift", "oidc:crew", 7],
+            "scope": "one two",
+            "scp": "three four",
             "a.b": ["literal"],
             "a": { "b": ["nested"], "c": { "d": ["second"] } },
             "a.c": { "other": [] },
@@ -134,7 +141,7 @@ mod tests {
 
     fn paths(name: &str, roles: &[&str]) -> ClaimPaths {
         let roles = roles.iter().map(|it| (*it).into()).collect();
-        ClaimPaths { name: name.to_owned(), roles, splits_roles: true }
+        ClaimPaths { name: name.to_owned(), roles }
     }
 
     fn roles(first: &str, additional: &[&str]) -> Vec<String> {
@@ -182,7 +189,9 @@ mod tests {
             ("realm_access.roles", "offline_access,reader"),
             ("resource_access.shop.example.roles", "reader,writer"),
             ("https://example.com/roles", "crew"),
-            ("https://example.com/claims.roles", "one,two"),
+            ("https://example.com/claims.roles", "one two"),
+            ("scope", "one,two"),
+            ("scp", "four,three"),
             ("kubernetes.io.namespace", "shop"),
             ("groups", "/shop/night shift,oidc:crew"),
             ("a.b", "literal"),

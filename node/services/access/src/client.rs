@@ -5,13 +5,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
-use kontiki_state::catalog::access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
+use kontiki_state::catalog::FeedOwner;
+use kontiki_state::catalog::access::{
+    Kind, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject,
+};
 
 use crate::Usage;
 use crate::authenticator::{Authenticator, Login};
 use crate::claims::{OTHER_USER, TOKEN};
 use crate::credential::Credential;
-use crate::grants::Grants;
+use crate::grants::{Grants, applies_to, may_have_role};
+use crate::roles::{self, CERTIFICATE, LoginKind, certificate_user};
 
 /// The identity under which a client acts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,12 +49,9 @@ pub(crate) struct Identity {
     pub(crate) principal: Principal,
     /// The time at which the user was created; `None` if the user is not defined in the catalog.
     pub(crate) created_ms: Option<i64>,
-    /// Roles listed in the client's token, as opposed to roles assigned in the catalog.
-    pub(crate) token_roles: Vec<String>,
-    /// All of the user's roles, whether listed in its token or assigned in the catalog.
+    pub(crate) kind: LoginKind,
+    /// The result of [`roles::resolve`].
     pub(crate) roles: Vec<String>,
-    /// Whether the client has a token with the name of a local user.
-    pub(crate) is_namesake: bool,
     pub(crate) grants: Grants,
     pub(crate) usage: Option<Arc<Usage>>,
 }
@@ -81,9 +82,8 @@ impl Client {
         let identity = Identity {
             principal: Principal::Anonymous,
             created_ms: None,
-            token_roles: Vec::new(),
+            kind: LoginKind::Password,
             roles: Vec::new(),
-            is_namesake: false,
             grants: Grants::everything(),
             usage: None,
         };
@@ -102,20 +102,56 @@ impl Client {
         &self.identity.roles
     }
 
-    /// Returns the effective roles that the client's token grants, and a marker if it has a token.
+    /// Returns the name of the user whose rights the client has. `None` for a token or certificate
+    /// that only has the name of a user, and is somebody else.
     #[must_use]
-    pub fn token_roles(&self) -> Vec<String> {
-        let Identity { roles, token_roles, is_namesake, .. } = &*self.identity;
-        let granted = roles.iter().filter(|role| *role != OTHER_USER && token_roles.contains(role));
-        let is_token = matches!(self.credential(), Some(Credential::Token { .. }));
-        let marker = if *is_namesake { OTHER_USER } else { TOKEN };
-        granted.cloned().chain(is_token.then(|| marker.to_owned())).collect()
+    pub fn user(&self) -> Option<&str> {
+        (!roles::has(self.roles(), OTHER_USER)).then(|| self.principal().name())
     }
 
-    /// Returns the time at which the user was created; `None` if the catalog does not define it.
+    /// Returns the name with which a client that logged in as `name` may sign its messages. It is
+    /// another one if the client is not that [`user`](Self::user).
     #[must_use]
-    pub fn user_created_ms(&self) -> Option<i64> {
-        self.identity.created_ms
+    pub fn user_id(&self, name: &str) -> String {
+        self.user().map_or_else(|| format!("{OTHER_USER} {name}"), |_| name.to_owned())
+    }
+
+    /// Whether a denial for `user` applies to the client.
+    #[must_use]
+    pub fn is_named(&self, user: &str) -> bool {
+        roles::is_named(self.principal().name(), self.roles(), user)
+    }
+
+    /// Whether a denial for `role` applies to the client.
+    #[must_use]
+    pub fn may_have_role(&self, role: &str) -> bool {
+        may_have_role(self.roles(), role)
+    }
+
+    /// Returns the stored rules and ACLs that apply to the client, sorted by number.
+    #[must_use]
+    pub fn rules(&self) -> Vec<Arc<RuleRow>> {
+        let access = self.auth.as_ref().map(Authenticator::access).unwrap_or_default();
+        let applies = |rule| applies_to(rule, self.principal().name(), self.roles());
+        access.rules().filter(|row| applies(&row.rule)).cloned().collect()
+    }
+
+    /// Returns the client as the owner of a feed. `None` for an anonymous client or an
+    /// administrator of the file, whose rights the catalog does not record.
+    #[must_use]
+    pub fn feed_owner(&self) -> Option<FeedOwner> {
+        let Identity { principal, created_ms, kind, roles, .. } = &*self.identity;
+        let mut own = match kind {
+            LoginKind::Password if created_ms.is_none() => return None,
+            LoginKind::Password | LoginKind::AccessKey => Vec::new(),
+            LoginKind::Token { roles: claimed } => {
+                let granted = roles.iter().filter(|role| claimed.contains(role));
+                granted.cloned().chain([TOKEN.to_owned()]).collect()
+            }
+            LoginKind::Certificate => vec![CERTIFICATE.to_owned()],
+        };
+        own.extend(self.user().is_none().then(|| OTHER_USER.to_owned()));
+        Some(FeedOwner { user: principal.name().to_owned(), roles: own, created_ms: *created_ms })
     }
 
     /// Returns the principal's quota usage on this node, or `None` if it is unlimited.
@@ -197,10 +233,19 @@ impl Client {
                 format!("{kind} {:?}", &name[..name.floor_char_boundary(1_024)])
             }
         };
-        let detail = format!(
-            "permission denied: {principal} may not {right} {resource}; an administrator can allow \
-             it with `kontiki rule allow`"
-        );
+        let advice = match (self.user(), &self.identity.kind) {
+            (None, LoginKind::Certificate) => format!(
+                "a certificate gets no rights of that user, so an administrator must allow it for \
+                 user {:?}",
+                certificate_user(principal.name())
+            ),
+            (None, _) => "a token gets no rights of a local user of its name, so log in with that \
+                          user's credentials, or have an administrator allow it for a role of the \
+                          token"
+                .to_owned(),
+            (Some(_), _) => "an administrator can allow it with `kontiki rule allow`".to_owned(),
+        };
+        let detail = format!("permission denied: {principal} may not {right} {resource}; {advice}");
         Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))
     }
 
@@ -261,7 +306,7 @@ impl Client {
     /// Permission is denied if `user` is the client itself and it logged in with an expiring
     /// credential, such as a token.
     pub fn may_create_credentials(&self, user: &str) -> Result<(), Error> {
-        if user != self.identity.principal.name() {
+        if !self.is_named(user) {
             return Ok(());
         }
         let used = match self.credential() {

@@ -12,7 +12,8 @@ use kontiki_shards::filters;
 use kontiki_state::catalog::access::{Access, Kind, READER, Right, RuleSubject, WRITER};
 use kontiki_state::catalog::{Catalog, Component};
 
-use crate::grants::{Grants, feed_topics, is_feed_owner_active};
+use crate::feeds::{feed_topics, is_feed_owner_active};
+use crate::grants::Grants;
 use crate::inheritance::{Inheritance, InheritanceCache, reachable};
 
 /// Maximum number of routes that are compared, and of results.

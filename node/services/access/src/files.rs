@@ -1,120 +1,184 @@
-//! Loads the administrator and JWKS files, and reloads them when they change.
+//! Loads the administrator, metrics token and JWKS files, and reloads them when they change.
+//!
+//! Removing a credential from its file must revoke it. Each file is therefore loaded on its own,
+//! an invalid line does not keep the former lines valid, and a missing file counts as empty.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use jsonwebtoken::jwk::Jwk;
 use kontiki_state::catalog::access::Password;
 
-use crate::tokens::parse_keys;
+use crate::admin::PASSWORD_BYTES_MIN;
+use crate::keys::parse_keys;
 use crate::{Options, password};
 
-/// The parsed contents of the administrator and JWKS files.
-#[derive(Debug, Default)]
+/// The parsed contents of the files.
+#[derive(Clone, Default)]
 pub(crate) struct Secrets {
     administrators: BTreeMap<String, Administrator>,
+    metrics_tokens: Vec<String>,
     /// The keys of the issuers that have a file, by name.
     pub(crate) signing_keys: BTreeMap<String, Vec<Jwk>>,
 }
 
 /// An entry of the administrator file.
-#[derive(Debug)]
+#[derive(Clone)]
 struct Administrator {
     password: String,
     /// SCRAM keys derived from the password, in the same form as for cluster users.
     keys: Password,
 }
 
-/// The last read contents of the administrator and JWKS files, kept to detect changes.
-#[derive(Debug, Default)]
-pub(crate) struct SecretFiles {
-    contents: BTreeMap<PathBuf, Vec<u8>>,
+/// The purpose of a file.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Administrators,
+    MetricsTokens,
+    /// The keys of the issuer with this name.
+    Keys(String),
+}
+
+/// The last read contents of each file, kept to detect changes.
+#[derive(Default)]
+pub(crate) struct SecretFiles(BTreeMap<Source, Loaded>);
+
+struct Loaded {
+    /// `None` if the file is missing.
+    contents: Option<Vec<u8>>,
+    parsed: Result<(), String>,
 }
 
 impl SecretFiles {
-    /// Reads and parses the files. Returns `None` if they are unchanged.
-    ///
-    /// # Errors
-    /// A file is unreadable or invalid. The caller keeps using the previous secrets.
-    pub(crate) fn read(&mut self, options: &Options) -> Result<Option<Secrets>, String> {
-        let mut now = BTreeMap::new();
-        let issuers = options.all_issuers();
-        let key_files =
-            issuers.iter().filter_map(|(name, it)| Some((name, it.jwks_file.as_ref()?)));
-        for path in options.administrator_file.iter().chain(key_files.clone().map(|it| it.1)) {
-            let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
-            now.insert(path.clone(), kontiki_text::to_utf8(bytes));
-        }
-        if now == self.contents {
-            return Ok(None);
-        }
-        let mut secrets = Secrets::default();
-        if let Some(path) = &options.administrator_file {
-            let named = parse_administrators(&now[path]).map_err(|reason| {
-                format!("access.administrator_file = {}: {reason}", path.display())
-            })?;
-            let with_keys = |(name, password): (String, String)| {
-                let keys = password::new(&password, options.password_iterations);
-                (name, Administrator { password, keys })
+    /// Updates `secrets` from the files that have changed. Returns whether any has, and the first
+    /// reason for which a file is unreadable or invalid.
+    pub(crate) fn load(
+        &mut self,
+        options: &Options,
+        secrets: &mut Secrets,
+    ) -> (bool, Result<(), String>) {
+        let (mut has_changed, mut result) = (false, Ok(()));
+        for (source, setting, path) in sources(options) {
+            let at = |why: &str| format!("access.{setting} = {}: {why}", path.display());
+            let contents = match std::fs::read(&path) {
+                Ok(bytes) => Some(kontiki_text::to_utf8(bytes)),
+                Err(error) => {
+                    result = result.and(Err(at(&format!("failed to read it: {error}"))));
+                    // Other errors, such as too many open files, say nothing about the file.
+                    if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) {
+                        continue;
+                    }
+                    None
+                }
             };
-            secrets.administrators = named.into_iter().map(with_keys).collect();
+            if self.0.get(&source).is_none_or(|known| known.contents != contents) {
+                let parsed = secrets.replace(&source, contents.as_deref(), options);
+                let parsed = parsed.map_err(|why| at(&why));
+                self.0.insert(source.clone(), Loaded { contents, parsed });
+                has_changed = true;
+            }
+            result = result.and(self.0[&source].parsed.clone());
         }
-        for (name, path) in key_files {
-            let section = if name.is_empty() { String::new() } else { format!("issuers.{name}.") };
-            let keys = parse_keys(&now[path])
-                .map_err(|why| format!("access.{section}jwks_file = {}: {why}", path.display()))?;
-            secrets.signing_keys.insert(name.clone(), keys);
-        }
-        self.contents = now;
-        Ok(Some(secrets))
+        (has_changed, result)
     }
 }
 
+/// Returns the configured files, each with the name of its setting.
+fn sources(options: &Options) -> Vec<(Source, String, PathBuf)> {
+    let keys = options.all_issuers().into_iter().map(|(name, issuer)| {
+        let section = if name.is_empty() { String::new() } else { format!("issuers.{name}.") };
+        (Source::Keys(name), format!("{section}jwks_file"), issuer.jwks_file)
+    });
+    let others = [
+        (Source::Administrators, "administrator_file".into(), options.administrator_file.clone()),
+        (Source::MetricsTokens, "metrics_token_file".into(), options.metrics_token_file.clone()),
+    ];
+    let all = others.into_iter().chain(keys);
+    all.filter_map(|(source, setting, path)| Some((source, setting, path?))).collect()
+}
+
 impl Options {
-    /// Reads and parses the administrator and JWKS files.
+    /// Reads and parses the administrator, metrics token and JWKS files.
     ///
     /// # Errors
     /// A file is unreadable or invalid.
     pub fn check_files(&self) -> Result<(), String> {
-        SecretFiles::default().read(self).map(drop)
+        SecretFiles::default().load(self, &mut Secrets::default()).1
     }
 }
 
-fn unreadable(path: &std::path::Path, error: &io::Error) -> String {
-    format!("failed to read {}: {error}", path.display())
-}
-
-/// Parses one `name:password` pair per line.
-fn parse_administrators(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
+/// Passes each line that is neither blank nor a comment to `add`, which says whether it is valid.
+/// The error names the first invalid line, and does not quote it, because it contains a secret.
+fn read_lines(file: &[u8], form: &str, mut add: impl FnMut(&str) -> bool) -> Result<(), String> {
     let text = std::str::from_utf8(file).map_err(|_| "the file is not valid UTF-8".to_owned())?;
     let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.trim_end_matches('\r'));
-    let mut all = BTreeMap::new();
-    for (number, line) in (1..).zip(lines).filter(|(_, line)| !line.trim().is_empty()) {
-        // Do not quote the line in the error: it contains a password.
-        let malformed =
-            || format!("line {number} must be name:password, with a password of at least 8 bytes");
-        let (name, password) = line.split_once(':').ok_or_else(malformed)?;
-        if name.is_empty() || password.len() < crate::admin::PASSWORD_BYTES_MIN {
-            return Err(malformed());
+    let mut result = Ok(());
+    for (number, line) in (1..).zip(lines) {
+        if !line.trim().is_empty() && !line.trim_start().starts_with('#') && !add(line) {
+            let reason =
+                format!("line {number} must be {form} of at least {PASSWORD_BYTES_MIN} bytes");
+            result = result.and(Err(reason));
         }
-        if password.starts_with("//") || line.starts_with("system:serviceaccount:") {
-            tracing::warn!(
-                line = number,
-                "a name in access.administrator_file ends at the first colon, and the rest is the \
-                 password; to make a service account or SPIFFE ID an administrator, remove the \
-                 line and run `kontiki user create NAME --role administrator`"
-            );
-        }
-        all.insert(name.to_owned(), password.to_owned());
     }
-    if all.is_empty() {
-        return Err("the file is empty: add a line name:password".to_owned());
+    result
+}
+
+/// Parses `name:password`.
+fn parse_administrator(line: &str) -> Option<(&str, &str)> {
+    let (name, password) = line.split_once(':')?;
+    if password.starts_with("//") || line.starts_with("system:serviceaccount:") {
+        tracing::warn!(
+            name,
+            "a name in access.administrator_file ends at the first colon, and the rest is the \
+             password; to make a service account or SPIFFE ID an administrator, remove the line \
+             and run `kontiki user create NAME --role administrator`"
+        );
     }
-    Ok(all)
+    (!name.is_empty() && password.len() >= PASSWORD_BYTES_MIN).then_some((name, password))
 }
 
 impl Secrets {
+    /// Replaces the secrets of one source with the valid entries of its file, if there is a file.
+    fn replace(
+        &mut self,
+        source: &Source,
+        file: Option<&[u8]>,
+        options: &Options,
+    ) -> Result<(), String> {
+        match source {
+            Source::Administrators => {
+                self.administrators.clear();
+                read_lines(file.unwrap_or_default(), "name:password, with a password", |line| {
+                    let Some((name, text)) = parse_administrator(line) else { return false };
+                    let keys = password::new(text, options.password_iterations);
+                    let entry = Administrator { password: text.to_owned(), keys };
+                    self.administrators.insert(name.to_owned(), entry);
+                    true
+                })
+            }
+            Source::MetricsTokens => {
+                self.metrics_tokens.clear();
+                read_lines(file.unwrap_or_default(), "a token", |line| {
+                    let is_valid = line.trim().len() >= PASSWORD_BYTES_MIN;
+                    self.metrics_tokens.extend(is_valid.then(|| line.trim().to_owned()));
+                    is_valid
+                })
+            }
+            // A JWKS that is only partly written must not end the logins of all tokens.
+            Source::Keys(name) => {
+                let keys = file.map(parse_keys).transpose()?.unwrap_or_default();
+                self.signing_keys.insert(name.clone(), keys);
+                Ok(())
+            }
+        }
+    }
+
+    pub(crate) fn is_metrics_token(&self, given: &str) -> bool {
+        let matches = |it: &String| password::constant_time_eq(it.as_bytes(), given.as_bytes());
+        self.metrics_tokens.iter().any(matches)
+    }
+
     /// Returns whether `given` is the password of `name`, or `None` if the file has no such name.
     pub(crate) fn verify_administrator(&self, name: &str, given: &str) -> Option<bool> {
         let known = self.administrators.get(name)?;
@@ -147,28 +211,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_file_is_reloaded_and_an_invalid_one_is_rejected() {
-        let dir = tempfile::tempdir().expect("temp dir is created");
-        let path = dir.path().join("administrator");
-        let options = Options { administrator_file: Some(path.clone()), ..Options::default() };
-        let mut files = SecretFiles::default();
-        assert!(files.read(&options).expect_err("the file is missing").contains("administrator"));
-        std::fs::write(&path, "\u{feff}root:correct horse\r\n\n").unwrap();
-        let secrets =
-            files.read(&options).expect("the file is valid").expect("the file has changed");
-        assert_eq!(secrets.verify_administrator("root", "correct horse"), Some(true));
-        assert_eq!(secrets.verify_administrator("root", "correct"), Some(false));
-        assert_eq!(secrets.verify_administrator("ann", "correct horse"), None);
-        assert!(files.read(&options).expect("the file is valid").is_none());
-        std::fs::write(&path, "root:short").unwrap();
-        let error = files.read(&options).expect_err("the password is too short");
-        assert!(error.contains("line 1") && !error.contains("short\n"), "{error}");
-        assert!(!error.contains("root:"), "the error does not quote the line: {error}");
-        std::fs::write(&path, "root:battery staple").unwrap();
-        assert!(files.read(&options).expect("the file is valid").is_some());
+    fn only_the_valid_lines_of_the_current_file_are_administrators() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, keys) = (dir.path().join("administrator"), dir.path().join("jwks"));
+        let (administrator_file, jwks_file) = (Some(path.clone()), Some(keys.clone()));
+        let options = Options { administrator_file, jwks_file, ..Options::default() };
+        std::fs::write(&keys, r#"{"keys": []}"#).unwrap();
+        let (mut files, mut secrets) = (SecretFiles::default(), Secrets::default());
+        let mut load = |contents: Option<&[u8]>| {
+            match contents {
+                Some(contents) => std::fs::write(&path, contents).unwrap(),
+                None => std::fs::remove_file(&path).unwrap(),
+            }
+            let (has_changed, result) = files.load(&options, &mut secrets);
+            let entries = secrets.administrators.iter();
+            let entries = entries.map(|(name, it)| format!("{name}:{}", it.password));
+            (has_changed, entries.collect::<Vec<_>>().join(","), result.err().unwrap_or_default())
+        };
+        let file = "\u{feff}# ann:correct horse\r\nroot:correct #horse\r\n\n";
+        for has_changed in [true, false] {
+            let expected = (has_changed, "root:correct #horse".to_owned(), String::new());
+            assert_eq!(load(Some(file.as_bytes())), expected);
+        }
+        let (_, names, error) = load(Some(b"bob:short\nann:correct horse"));
+        assert_eq!(names, "ann:correct horse");
+        assert!(error.contains("line 1") && !error.contains("short"), "{error}");
+        assert_eq!(load(Some(b" # nobody\n")), (true, String::new(), String::new()));
         let utf16 = "\u{feff}ann:correct horse\r\n".encode_utf16().flat_map(u16::to_le_bytes);
-        std::fs::write(&path, utf16.collect::<Vec<u8>>()).unwrap();
-        let secrets = files.read(&options).expect("UTF-16 is decoded").expect("the file changed");
-        assert_eq!(secrets.verify_administrator("ann", "correct horse"), Some(true));
+        assert_eq!(load(Some(&utf16.collect::<Vec<u8>>())).1, "ann:correct horse");
+        std::fs::write(&keys, "{").unwrap();
+        let (_, names, error) = load(Some(b"bob:correct horse"));
+        assert_eq!(names, "bob:correct horse", "another invalid file delays no change");
+        assert!(error.contains("access.jwks_file"), "{error}");
+        let (_, names, error) = load(None);
+        assert!(names.is_empty() && error.contains("access.administrator_file"), "{error}");
     }
 }

@@ -9,9 +9,10 @@ use kontiki_state::catalog::access::{
     RuleSubject, WRITER,
 };
 use kontiki_state::catalog::kafka::Acl;
-use kontiki_state::catalog::{FeedOwner, SharePartition, host};
+use kontiki_state::catalog::{SharePartition, host};
 
 use crate::claims::{DENY_ONLY, OTHER_USER, UNKNOWN_ROLES};
+use crate::roles::{self, CERTIFICATE, certificate_user, is_named};
 use crate::{Permission, Scope, acls};
 
 /// The kinds of resources that belong to a virtual host.
@@ -55,34 +56,6 @@ pub fn readable_subjects(access: &Access, user: &str, roles: &[String]) -> NameF
     NameFilter::matching(move |subject| grants.allow(Right::Read, Kind::Subject, subject))
 }
 
-/// Whether the owner of a feed may read a topic.
-#[must_use]
-pub fn feed_may_read(access: &Access, owner: &FeedOwner, topic: &str) -> bool {
-    feed_topics(access, owner)(topic)
-}
-
-/// Whether the owner of a feed is neither deleted nor disabled. Otherwise the feed copies nothing.
-#[must_use]
-pub fn is_feed_owner_active(access: &Access, owner: &FeedOwner) -> bool {
-    let stored = access.user(&owner.user);
-    let is_deleted =
-        owner.created_ms.is_some() && owner.created_ms != stored.map(|it| it.created_ms);
-    !is_deleted && stored.is_none_or(|it| !it.disabled)
-}
-
-/// Returns [`feed_may_read`] for many topics.
-pub(crate) fn feed_topics(access: &Access, owner: &FeedOwner) -> impl Fn(&str) -> bool {
-    let user = access.user(&owner.user);
-    let with =
-        |more: &[String]| Grants::of(access, &owner.user, &[&owner.roles[..], more].concat());
-    // A token gains nothing from a local user of its name. Only tokens give an owner roles.
-    let may_be_token = owner.created_ms.is_none() || !owner.roles.is_empty();
-    let is_other = may_be_token && user.is_some_and(|user| user.is_local());
-    let own = with(user.map_or(&[], |user| &user.roles));
-    let other = is_other.then(|| with(&[OTHER_USER.into()]));
-    move |topic| other.iter().chain([&own]).all(|it| it.allow(Right::Read, Kind::Topic, topic))
-}
-
 /// Whether the denials for `role` apply to a client with these roles.
 #[must_use]
 pub fn may_have_role(roles: &[String], role: &str) -> bool {
@@ -93,23 +66,32 @@ pub fn may_have_role(roles: &[String], role: &str) -> bool {
 /// Whether a rule applies to a user with these roles.
 pub(crate) fn applies_to(rule: &Rule, name: &str, roles: &[String]) -> bool {
     match &rule.subject {
-        RuleSubject::User(user) => user == name,
+        RuleSubject::User(user) if rule.allow => users(name, roles).any(|it| it == *user),
+        RuleSubject::User(user) => is_named(name, roles, user),
         RuleSubject::Role(role) if rule.allow => roles.contains(role),
         RuleSubject::Role(role) => may_have_role(roles, role),
         RuleSubject::AllUsers => true,
     }
 }
 
-/// Returns the rules that may apply to a user with these roles, without reading those of others.
-fn candidate_rules<'a>(access: &'a Access, name: &str, roles: &[String]) -> Vec<&'a RuleRow> {
-    if roles.iter().any(|role| role == UNKNOWN_ROLES) {
-        return access.rules().map(|row| &**row).collect();
+/// Returns the users whose allow rules and permissions a client with these roles gets.
+fn users(name: &str, roles: &[String]) -> impl Iterator<Item = String> {
+    let own = (!roles::has(roles, OTHER_USER)).then(|| name.to_owned());
+    own.into_iter().chain(roles::has(roles, CERTIFICATE).then(|| certificate_user(name)))
+}
+
+/// Returns the rules that apply to a user with these roles, without reading those of others.
+fn applicable_rules<'a>(access: &'a Access, name: &str, roles: &[String]) -> Vec<&'a RuleRow> {
+    let applies = |row: &&RuleRow| applies_to(&row.rule, name, roles);
+    if roles::has(roles, UNKNOWN_ROLES) {
+        return access.rules().map(|row| &**row).filter(applies).collect();
     }
     let plain = roles.iter().filter_map(|role| role.strip_prefix(DENY_ONLY));
-    let roles = roles.iter().map(String::as_str).chain(plain);
-    let subjects = roles.map(|role| RuleSubject::Role(role.to_owned()));
-    let subjects = subjects.chain([RuleSubject::User(name.to_owned()), RuleSubject::AllUsers]);
-    subjects.flat_map(|subject| access.rules_of(subject)).map(|row| &**row).collect()
+    let subjects = roles.iter().map(String::as_str).chain(plain);
+    let subjects = subjects.map(|role| RuleSubject::Role(role.to_owned()));
+    let users = [name.to_owned(), certificate_user(name)].map(RuleSubject::User);
+    let subjects = subjects.chain(users).chain([RuleSubject::AllUsers]);
+    subjects.flat_map(|it| access.rules_of(it)).map(|row| &**row).filter(applies).collect()
 }
 
 /// Whether `prefix` is an incomplete `vhost:`, such as `v`. A rule with such a prefix must not
@@ -136,8 +118,8 @@ pub(crate) struct Grants {
     scopes: Masks,
     names: BTreeMap<String, Masks>,
     prefixes: BTreeMap<String, Masks>,
-    /// RabbitMQ-style permissions, by virtual host.
-    permissions: BTreeMap<String, Permission>,
+    /// RabbitMQ-style permissions, by virtual host. A certificate can have those of two users.
+    permissions: BTreeMap<String, Vec<Permission>>,
     /// The rights on configs, if Kafka ACLs make them differ from those on the resources.
     configs: Option<Box<Self>>,
 }
@@ -150,7 +132,7 @@ impl Grants {
 
     /// Computes the grants of a user with these roles.
     pub(crate) fn of(access: &Access, name: &str, roles: &[String]) -> Self {
-        let has = |expected: &str| roles.iter().any(|role| role == expected);
+        let has = |role| roles::has(roles, role);
         if has(ADMINISTRATOR) {
             return Self::everything();
         }
@@ -175,22 +157,28 @@ impl Grants {
                 });
             }
         }
-        for row in access.permissions(name).filter(|_| !has(OTHER_USER)) {
-            // A permission that this release cannot compile grants nothing.
-            let permission = Permission::parse(&row.value).ok();
-            grants.permissions.extend(permission.map(|it| (row.key.host.clone(), it)));
-        }
-        let mut own_acls = Vec::new();
-        for row in candidate_rules(access, name, roles) {
-            let applies = applies_to(&row.rule, name, roles);
-            if applies && row.acl.is_some() {
-                own_acls.extend(row.acls());
-            } else if applies {
-                grants.add(&row.rule);
+        for user in users(name, roles) {
+            for row in access.permissions(&user) {
+                // A permission that this release cannot compile grants nothing.
+                if let Ok(permission) = Permission::parse(&row.value) {
+                    grants.permissions.entry(row.key.host.clone()).or_default().push(permission);
+                }
             }
         }
-        grants.add_acls(&own_acls);
-        grants
+        grants.with_rules(applicable_rules(access, name, roles))
+    }
+
+    /// Adds stored rules and ACLs.
+    pub(crate) fn with_rules<'a>(mut self, rows: impl IntoIterator<Item = &'a RuleRow>) -> Self {
+        let mut acls = Vec::new();
+        for row in rows {
+            match row.acl {
+                Some(_) => acls.extend(row.acls()),
+                None => self.add(&row.rule),
+            }
+        }
+        self.add_acls(&acls);
+        self
     }
 
     /// Adds all of a principal's ACLs, after its rules.
@@ -299,7 +287,7 @@ impl Grants {
         {
             let (host, name) = host::split(name);
             let name = if name.is_empty() && kind == Kind::Exchange { "amq.default" } else { name };
-            allowed |= self.permissions.get(&*host).map_or(0, |it| it.rights(name).0);
+            allowed |= self.permitted(&host, name).0;
         }
         let left = Rights(allowed & !denied);
         let is_implied_by = |mask: u32| left.0 & mask != 0 && !Rights(denied).has(right);
@@ -310,6 +298,12 @@ impl Grants {
             Right::Browse => left.has(right) || left.has(Right::Read),
             Right::Read | Right::Write | Right::Alter => left.has(right),
         }
+    }
+
+    /// Returns the rights that RabbitMQ-style permissions grant on a name in a virtual host.
+    fn permitted(&self, host: &str, name: &str) -> Rights {
+        let permissions = self.permissions.get(host).into_iter().flatten();
+        Rights(permissions.fold(0, |all, permission| all | permission.rights(name).0))
     }
 
     /// Returns the allowed and denied rights of each name and prefix that a rule mentions.
@@ -335,9 +329,8 @@ impl Grants {
     /// host forbids it.
     pub(crate) fn may_use_default_exchange(&self, host: &str) -> bool {
         let is_denied = |kind: &Kind| self.is_denied_any(Right::Write, *kind, Some(host));
-        let permits = |permission: &Permission| permission.rights("amq.default").has(Right::Write);
-        self.everything
-            || self.permissions.get(host).is_some_and(permits) && !VHOST_KINDS.iter().any(is_denied)
+        let is_permitted = self.permitted(host, "amq.default").has(Right::Write);
+        self.everything || is_permitted && !VHOST_KINDS.iter().any(is_denied)
     }
 
     /// Whether a rule explicitly denies `right`, as opposed to no rule granting it.
@@ -453,7 +446,7 @@ mod tests {
     fn a_permission_applies_in_its_virtual_host_and_deny_rules_override_it() {
         let mut grants = Grants::default();
         let permission = Permission::parse(r#"{"configure":"","write":".*","read":"^a"}"#);
-        grants.permissions.insert("shop".to_owned(), permission.unwrap());
+        grants.permissions.insert("shop".to_owned(), vec![permission.unwrap()]);
         let may = |right, name| grants.allow(right, Kind::Queue, name);
         assert!(may(Right::Read, "vhost:shop:a") && !may(Right::Read, "vhost:shop:b"));
         assert!(!may(Right::Create, "vhost:shop:a") && !may(Right::Write, "a"));

@@ -1,18 +1,16 @@
 //! The trusted issuers of tokens, and their current signing keys. The keys come from a file or from
 //! the issuer, never from both, so that removing a key from the file revokes it.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
-use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::Options;
 use crate::files::Secrets;
-use crate::tokens::{TokenVerifier, VerifiedToken, find_key};
+use crate::keys::candidates;
+use crate::tokens::{TokenVerifier, VerifiedToken, issuer_mismatch, unverified};
 
 /// Minimum time between fetches. Anyone can cause one, by sending a token with an unknown key.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
@@ -31,8 +29,6 @@ pub(crate) struct Issuer {
     has_file: bool,
     state: watch::Sender<KeyState>,
     is_fetch_wanted: Notify,
-    /// The roles that a split string has granted; `None` if a setting decides about splitting.
-    split_roles: Option<Mutex<BTreeSet<String>>>,
 }
 
 #[derive(Default)]
@@ -51,7 +47,6 @@ impl Issuers {
             has_file: options.jwks_file.is_some(),
             state: watch::Sender::default(),
             is_fetch_wanted: Notify::new(),
-            split_roles: options.split_roles.is_none().then(Mutex::default),
         });
         Self(all.collect())
     }
@@ -74,18 +69,16 @@ impl Issuers {
     }
 
     /// Returns the issuer that a token claims to have. Only that issuer's keys may verify it.
-    pub(crate) fn of_token(&self, token: &str) -> Result<&Issuer, &'static str> {
+    pub(crate) fn of_token(&self, token: &str) -> Result<&Issuer, String> {
         if self.0.is_empty() {
-            return Err("this node accepts none: set access.token_issuer and token_audience");
+            return Err("this node accepts none: set access.token_issuer and token_audience".into());
         }
-        let claims = jsonwebtoken::dangerous::insecure_decode_claims::<Value>(token);
-        let claims = claims.map_err(|_| "not a well-formed JWT")?;
+        let (_, claims) = unverified(token)?;
         let claimed = claims["iss"].as_str();
         let found = self.0.iter().find(|it| it.verifier.issuer.as_deref() == claimed);
         // `access.jwks_file` needs no issuer.
-        found
-            .or_else(|| self.named("").filter(|it| it.has_file))
-            .ok_or("the issuer does not match access.token_issuer, or one in access.issuers")
+        let found = found.or_else(|| self.named("").filter(|it| it.has_file));
+        found.ok_or_else(|| issuer_mismatch(&claims))
     }
 }
 
@@ -102,23 +95,6 @@ impl Issuer {
         !self.has_file && self.state.borrow().keys.is_empty()
     }
 
-    /// Warns that a word of a claim has granted `role`, once for each role.
-    pub(crate) fn warn_of_split(&self, user: &str, role: &str) {
-        let Some(known) = &self.split_roles else { return };
-        if known.lock().unwrap_or_else(PoisonError::into_inner).insert(role.to_owned()) {
-            let setting = match self.verifier.name.as_str() {
-                "" => "access.token_split_roles".to_owned(),
-                name => format!("access.issuers.{name}.split_roles"),
-            };
-            tracing::warn!(
-                user,
-                role,
-                "a token got a role from one word of a string claim: set {setting} to false if \
-                 such a string is one name, or to true if it is a list"
-            );
-        }
-    }
-
     pub(crate) fn failure(&self) -> Option<String> {
         self.state.borrow().failure.clone()
     }
@@ -127,7 +103,7 @@ impl Issuer {
     /// 10.1.1). Returns false if the issuer could not be asked for that key.
     pub(crate) async fn await_key(&self, token: &str) -> bool {
         let Ok(id) = jsonwebtoken::decode_header(token).map(|it| it.kid) else { return true };
-        let is_known = |state: &KeyState| find_key(&state.keys, id.as_deref()).is_some();
+        let is_known = |state: &KeyState| candidates(&state.keys, id.as_deref()).next().is_some();
         if self.has_file || is_known(&self.state.borrow()) {
             return true;
         }
@@ -177,7 +153,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::tokens::parse_keys;
+    use crate::keys::parse_keys;
 
     /// A token whose header is `{"alg":"EdDSA","kid":"b"}`.
     const TOKEN: &str = "eyJhbGciOiJFZERTQSIsImtpZCI6ImIifQ.e30.AA";

@@ -18,7 +18,8 @@ use crate::authenticator::Authenticator;
 use crate::client::{Client, Principal};
 use crate::password::Scheme;
 use crate::rate_limit::RateLimit;
-use crate::{acls, rules};
+use crate::roles::{LoginKind, certificate_user};
+use crate::{acls, admin, rules};
 
 const FEATURE: &str = "changing Kafka ACLs, SCRAM credentials and client quotas";
 
@@ -159,15 +160,21 @@ impl Authenticator {
     #[boxed]
     pub async fn alter_scram(&self, user: String, changes: Vec<ScramChange>) -> Result<(), Error> {
         acls::check_user(&user)?;
-        if self.secrets().is_administrator(&user) {
-            let expected = "another user: this one has its password in access.administrator_file";
-            return Err(Error::invalid("user", format_args!("{user:?}"), expected));
+        self.check_not_in_file(&user)?;
+        if changes.iter().any(|(_, password)| password.is_some()) {
+            admin::check_password_owner(&user)?;
         }
         let mut keys = Vec::with_capacity(changes.len());
         for (hash, password) in changes {
             keys.push((hash, password.map(|password| password.into_keys(hash)).transpose()?));
         }
-        self.propose_kafka(KafkaCommand::AlterScram { user, changes: keys }).await
+        self.propose_kafka(KafkaCommand::AlterScram { user: user.clone(), changes: keys }).await?;
+        if self.access().user(&user).is_some() {
+            return Ok(());
+        }
+        // The user was deleted with its last credential. As in Kafka, its ACLs remain.
+        let rules = self.allow_rules(&user).into_iter().filter(|row| row.acl.is_none());
+        self.delete_rules(rules.collect()).await
     }
 
     /// Returns all client quotas.
@@ -218,7 +225,16 @@ impl Authenticator {
             Principal::Anonymous => ANONYMOUS,
             Principal::User(name) => &**name,
         };
-        self.rate_limits().find(self.access().client_quotas(), traffic, (user, client_id))
+        let access = self.access();
+        let quotas = access.client_quotas();
+        let has_quota = |name: &String| {
+            let user = EntityName::Named(name.clone());
+            let first = QuotaEntity { user: user.clone(), client_id: EntityName::Absent };
+            quotas.range(first..).next().is_some_and(|(entity, _)| entity.user == user)
+        };
+        let own = (client.identity.kind == LoginKind::Certificate).then(|| certificate_user(user));
+        let own = own.filter(has_quota);
+        self.rate_limits().find(quotas, traffic, (own.as_deref().unwrap_or(user), client_id))
     }
 
     async fn propose_kafka(&self, command: KafkaCommand) -> Result<(), Error> {

@@ -56,7 +56,7 @@ impl KeyCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tokens::parse_keys;
+    use crate::keys::parse_keys;
 
     #[test]
     fn only_recent_keys_of_the_same_issuer_are_loaded() {

@@ -7,9 +7,11 @@
 //! * `authenticator`: authenticates clients; `failures`: backoff after failed logins
 //! * `credential`: identifies the password, key or token of a login, to detect its revocation
 //! * `scram`: SCRAM logins, which do not transmit the password
-//! * `password`, `tokens`: verify passwords and JWTs; `files`: the administrator and JWKS files
+//! * `password`, `tokens`: verify passwords and JWTs; `keys`: parses the keys of their issuers
+//! * `files`: the administrator, metrics token and JWKS files
 //! * `issuers`: the trusted issuers of tokens, and their signing keys; `key_cache`: stores those
 //! * `claims`: finds the user and the roles in a token's claims
+//! * `roles`: decides which stored users a login reaches; `feeds`: the same for a feed's owner
 //! * `grants`: a principal's effective rights; `scope`: cluster-wide rights; `rules`: validation
 //! * `inheritance`: applies a topic's deny rules to its feeds and their queues
 //! * `exposure`: the rights that a change of the catalog adds on existing objects
@@ -30,18 +32,21 @@ mod credential;
 mod explain;
 mod exposure;
 mod failures;
+mod feeds;
 mod files;
 mod grants;
 mod inheritance;
 mod issuers;
 mod kafka_admin;
 mod key_cache;
+mod keys;
 mod options;
 mod password;
 mod pattern;
 mod pcre;
 mod permissions;
 mod rate_limit;
+mod roles;
 mod rules;
 mod scope;
 mod scram;
@@ -65,15 +70,15 @@ pub use self::authenticator::{AuthenticatedClient, Authenticator, Credentials};
 pub use self::client::{Client, Principal};
 pub use self::explain::{Basis, Decision, UserAccess};
 pub use self::exposure::{Exposure, Opening};
-pub use self::grants::{
-    feed_may_read, is_feed_owner_active, may_have_role, readable_subjects, readable_topics,
-};
+pub use self::feeds::{feed_may_read, feed_topics, is_feed_owner_active};
+pub use self::grants::{may_have_role, readable_subjects, readable_topics};
 pub use self::kafka_admin::{ANONYMOUS, SaltedPassword, ScramChange, ScramUser};
-pub use self::options::{IssuerOptions, Options};
+pub use self::options::{Audiences, IssuerOptions, Options};
 pub use self::password::{is_rabbitmq_hash_of, parse_imported, rabbitmq_hash};
 pub use self::pattern::Pattern;
 pub use self::permissions::Permission;
 pub use self::rate_limit::RateLimit;
+pub use self::roles::{LoginKind, is_certificate_user};
 pub use self::rules::{check_rule, format_rule, rule_warning};
 pub use self::scope::Scope;
 pub use self::scram::Scram;

@@ -15,22 +15,22 @@ pub struct Options {
     /// Whether clients must authenticate and are authorized by rules. Must be the same on every
     /// node. Default false.
     pub enabled: bool,
-    /// File with one administrator per line, as `name:password`. These administrators have all
-    /// permissions, even if the cluster has no users yet or is unavailable. Reloaded when it
-    /// changes.
+    /// File with one administrator per line, as `name:password`; a line that starts with `#` is a
+    /// comment. These administrators have all permissions, even if the cluster has no users yet or
+    /// is unavailable. Reloaded when it changes.
     pub administrator_file: Option<PathBuf>,
-    /// Whether a client certificate can log in as an administrator, or as a user who may change
-    /// users and rules. Set it to false if others can get certificates with any name from the CA
-    /// in `tls.authority_file`. Default true.
-    pub certificate_administrators: bool,
+    /// File with one bearer token per line, of at least 8 bytes. Each allows scraping `/metrics`
+    /// and nothing else, even if the cluster is unavailable. Reloaded when it changes.
+    pub metrics_token_file: Option<PathBuf>,
     /// File with a secret of at least 16 bytes, shared by all nodes of the cluster. Peers without
     /// it are rejected. Required if nodes have no certificates.
     pub peer_secret_file: Option<PathBuf>,
     /// File with the public keys (JWKS, RFC 7517) that verify bearer tokens. Reloaded when it
     /// changes. If it is set, no other key is trusted. Default: fetch the keys of `token_issuer`.
     pub jwks_file: Option<PathBuf>,
-    /// Expected audience of tokens (the `aud` claim). Required to accept tokens.
-    pub token_audience: Option<String>,
+    /// Expected audience of tokens (the `aud` claim), or a list of audiences. Required to accept
+    /// tokens.
+    pub token_audience: Option<Audiences>,
     /// Expected issuer of tokens (the `iss` claim). Without `jwks_file`, it is the https URL of an
     /// OpenID provider, whose keys the node fetches. Default: any issuer with a key in `jwks_file`.
     pub token_issuer: Option<String>,
@@ -45,9 +45,6 @@ pub struct Options {
     /// Further claims that list roles, such as `groups`. The user has the roles of all of them and
     /// of `token_roles_claim`. Default: none.
     pub token_additional_roles_claims: Vec<String>,
-    /// Whether a roles claim that is a string lists roles separated by spaces. Set it to false if
-    /// the string is one name, as a group is. Default: split it, and warn if a word grants a role.
-    pub token_split_roles: Option<bool>,
     /// Further issuers of tokens, by the name that prefixes their users and roles.
     pub issuers: BTreeMap<String, IssuerOptions>,
     /// File for the audit log, one JSON object per line. Default: audit events go to the node's
@@ -71,7 +68,7 @@ impl Default for Options {
         Self {
             enabled: false,
             administrator_file: None,
-            certificate_administrators: true,
+            metrics_token_file: None,
             peer_secret_file: None,
             jwks_file: None,
             token_audience: None,
@@ -80,7 +77,6 @@ impl Default for Options {
             token_name_claim: "sub".to_owned(),
             token_roles_claim: "roles".to_owned(),
             token_additional_roles_claims: Vec::new(),
-            token_split_roles: None,
             issuers: BTreeMap::new(),
             audit_file: None,
             password_iterations: 15_000,
@@ -91,6 +87,33 @@ impl Default for Options {
     }
 }
 
+/// The audiences of which a token must have one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "expected a string or a list of strings")]
+pub enum Audiences {
+    /// A single audience.
+    One(String),
+    /// A list of audiences.
+    Many(Vec<String>),
+}
+
+impl Audiences {
+    /// Returns the audiences as a list.
+    #[must_use]
+    pub fn as_slice(&self) -> &[String] {
+        match self {
+            Self::One(audience) => std::slice::from_ref(audience),
+            Self::Many(audiences) => audiences,
+        }
+    }
+}
+
+impl From<&str> for Audiences {
+    fn from(audience: &str) -> Self {
+        Self::One(audience.to_owned())
+    }
+}
+
 /// An issuer of tokens.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]
@@ -98,14 +121,12 @@ pub struct IssuerOptions {
     /// The `iss` claim of a further issuer's tokens. Its users and roles get the prefix `NAME:`.
     /// Required.
     pub issuer: Option<String>,
-    /// Expected audience of its tokens (the `aud` claim). Required.
-    pub audience: Option<String>,
+    /// Expected audience of its tokens (the `aud` claim), or a list of audiences. Required.
+    pub audience: Option<Audiences>,
     /// The claim that contains the user name. Default `sub`.
     pub name_claim: Option<String>,
     /// The claims that list the user's roles. Default: none.
     pub roles_claims: Vec<String>,
-    /// Like `access.token_split_roles`, for this issuer.
-    pub split_roles: Option<bool>,
     /// File with the issuer's public keys (JWKS). Reloaded when it changes. Default: fetch them.
     pub jwks_file: Option<PathBuf>,
     /// The https URL of the issuer's public keys. Default: the one in its OpenID configuration.
@@ -144,7 +165,6 @@ impl Options {
             audience: self.token_audience.clone(),
             name_claim: Some(self.token_name_claim.clone()),
             roles_claims,
-            split_roles: self.token_split_roles,
             jwks_file: self.jwks_file.clone(),
             proxy: self.token_proxy.clone(),
             ..IssuerOptions::default()

@@ -14,10 +14,40 @@ const SYNTAX: &str = "use an exact name, or a prefix followed by a single *";
 /// Validates a rule against `catalog`, without adding it.
 ///
 /// # Errors
-/// The feature level is too low for the rule, or it is a deny rule that matches nothing.
+/// The feature level is too low for the rule, or it would have no effect.
 pub fn check_rule(rule: &Rule, catalog: &Catalog) -> Result<(), Error> {
     check_level(rule, catalog.cluster().ok_or_else(Error::not_ready)?.feature_level)?;
+    check_meaning(rule, catalog)
+}
+
+/// Rejects a new rule that would not do what it appears to.
+pub(crate) fn check_meaning(rule: &Rule, catalog: &Catalog) -> Result<(), Error> {
+    let access = catalog.access();
+    if access.rules_of(rule.subject.clone()).any(|row| row.rule == *rule) {
+        return Ok(());
+    }
+    if let RuleSubject::User(name) = &rule.subject
+        && access.user(name).is_none()
+    {
+        check_spaces("user", name)?;
+    }
+    if let Some(scope) = rule.kind.and_then(Scope::of)
+        && rule.allow
+        && !scope.is_subject_of(rule)
+    {
+        let expected = format!("none: {} rules have no resource name", scope.kind());
+        return Err(Error::invalid("name", format_args!("{:?}", pattern(&rule.names)), &expected));
+    }
     check_effect(rule, || matches_existing(rule, catalog))
+}
+
+/// Rejects a name that looks like another one, usually because it was pasted.
+pub(crate) fn check_spaces(field: &str, name: &str) -> Result<(), Error> {
+    if name.trim() == name {
+        return Ok(());
+    }
+    let shown = format!("{name:.255}");
+    Err(Error::invalid(field, format_args!("{shown:?}"), "no space at its start or end"))
 }
 
 /// Returns a warning if a valid rule probably does not mean what its author intends.

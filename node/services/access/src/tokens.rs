@@ -2,26 +2,30 @@
 
 use std::sync::Once;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, JwkSet};
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, Validation, signature};
 use ring::signature::{self as sign, UnparsedPublicKey};
 use serde_json::{Map, Value};
 
 use crate::IssuerOptions;
 use crate::claims::{ClaimPaths, DENY_ONLY, UNKNOWN_ROLES};
+use crate::keys::{KEY_TYPES, candidates};
 
 /// Allowed clock skew, in seconds, when checking a token's `nbf` claim.
 const LEEWAY_S: u64 = 60;
+
+const WRONG_SIGNATURE: &str = "signature verification failed: use a token of the configured issuer \
+                               for this audience, or update the issuer's jwks_file";
 
 /// The user and roles from a verified token.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct VerifiedToken {
     pub(crate) name: String,
     pub(crate) roles: Vec<String>,
-    /// Those of `roles` that are words of a longer string.
-    pub(crate) words: Vec<String>,
     /// Expiry, in Unix seconds.
     pub(crate) expires_s: u64,
     /// The public key that verified the token.
@@ -33,7 +37,7 @@ pub(crate) struct VerifiedToken {
 pub(crate) struct TokenVerifier {
     /// The name of a further issuer; otherwise empty.
     pub(crate) name: String,
-    audience: String,
+    audiences: Vec<String>,
     pub(crate) issuer: Option<String>,
     paths: ClaimPaths,
 }
@@ -63,18 +67,39 @@ static PROVIDER: CryptoProvider = CryptoProvider {
 };
 static INSTALLED: Once = Once::new();
 
-/// Parses a JWKS, which must have a key.
-pub(crate) fn parse_keys(document: &[u8]) -> Result<Vec<Jwk>, String> {
-    let set: JwkSet = serde_json::from_slice(document).map_err(|error| error.to_string())?;
-    if set.keys.is_empty() { Err("it contains no keys".to_owned()) } else { Ok(set.keys) }
+/// Returns the header and the claims of a token, without verifying them.
+pub(crate) fn unverified(token: &str) -> Result<(Value, Value), String> {
+    let parse = |part| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
+    let mut parts = token.split('.').map(parse);
+    let reason = "not a well-formed JWT: have the provider issue signed JWTs, not opaque tokens";
+    parts.next().flatten().zip(parts.next().flatten()).ok_or_else(|| reason.to_owned())
 }
 
-/// Returns the key with the id in a token's header. An issuer's only key needs no id.
-pub(crate) fn find_key<'a>(keys: &'a [Jwk], id: Option<&str>) -> Option<&'a Jwk> {
-    match id {
-        Some(_) => keys.iter().find(|key| key.common.key_id.as_deref() == id),
-        None => keys.first().filter(|_| keys.len() == 1),
-    }
+/// Describes a token whose issuer is not configured.
+pub(crate) fn issuer_mismatch(claims: &Value) -> String {
+    let issuer = quoted(&claims["iss"]);
+    format!(
+        "its issuer (claim iss) is {issuer}, which must equal access.token_issuer or an issuer in \
+         access.issuers"
+    )
+}
+
+/// Formats a field of a token for an error, with a bounded length and without control characters.
+fn quoted(field: &Value) -> String {
+    if field.is_null() { "missing".to_owned() } else { format!("{:.200}", field.to_string()) }
+}
+
+/// Returns the signature algorithm that a token's header names, if it is supported.
+fn algorithm(header: &Value) -> Result<Algorithm, String> {
+    let supported = || RSA.iter().map(|it| it.0).chain(ELLIPTIC.iter().map(|it| it.0));
+    let named = header["alg"].as_str().and_then(|name| name.parse().ok());
+    supported().find(|it| Some(*it) == named).ok_or_else(|| {
+        format!(
+            "its signature algorithm is {}, which is not supported: have the issuer use one of {:?}",
+            quoted(&header["alg"]),
+            Vec::from_iter(supported())
+        )
+    })
 }
 
 impl TokenVerifier {
@@ -84,7 +109,7 @@ impl TokenVerifier {
         });
         Self {
             name: name.to_owned(),
-            audience: options.audience.clone().unwrap_or_default(),
+            audiences: options.audience.iter().flat_map(|it| it.as_slice()).cloned().collect(),
             issuer: options.issuer.clone(),
             paths: ClaimPaths::new(options),
         }
@@ -93,26 +118,16 @@ impl TokenVerifier {
     /// Verifies a token at the time `now_s`, in Unix seconds.
     ///
     /// # Errors
-    /// Fails with a human-readable reason, which never quotes the token.
+    /// Fails with a reason that says what to change. It quotes no part that can log in.
     pub(crate) fn check(
         &self,
         keys: &[Jwk],
         token: &str,
         now_s: u64,
     ) -> Result<VerifiedToken, String> {
-        let header =
-            jsonwebtoken::decode_header(token).map_err(|_| "not a well-formed JWT".to_owned())?;
-        let rsa = RSA.iter().map(|(algorithm, _)| algorithm);
-        let mut supported = rsa.chain(ELLIPTIC.iter().map(|(algorithm, _)| algorithm));
-        if !supported.any(|algorithm| *algorithm == header.alg) {
-            return Err(format!("signature algorithm {:?} is not supported", header.alg));
-        }
-        let jwk = find_key(keys, header.kid.as_deref())
-            .ok_or("the signing key is not in the issuer's jwks_file, or at its jwks_uri")?;
-        let key =
-            DecodingKey::from_jwk(jwk).map_err(|error| format!("unusable signing key: {error}"))?;
-        let mut validation = Validation::new(header.alg);
-        validation.set_audience(&[&self.audience]);
+        let (header, unverified) = unverified(token)?;
+        let mut validation = Validation::new(algorithm(&header)?);
+        validation.set_audience(&self.audiences);
         validation.set_required_spec_claims(&["exp", "aud"]);
         // Turn off the time checks of `jsonwebtoken`: they use this node's clock, which may be
         // wrong.
@@ -123,8 +138,22 @@ impl TokenVerifier {
             // required.
             validation.required_spec_claims.insert("iss".to_owned());
         }
-        let checked = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &validation);
-        let claims = checked.map_err(|error| self.describe_error(&error))?.claims;
+        let mut checked = Err(format!(
+            "its signing key (header kid: {}) is not in the issuer's jwks_file or at its jwks_uri: \
+             publish it there, as {KEY_TYPES}",
+            quoted(&header["kid"])
+        ));
+        for jwk in candidates(keys, header["kid"].as_str()) {
+            let decode = |key| jsonwebtoken::decode::<Map<String, Value>>(token, &key, &validation);
+            match DecodingKey::from_jwk(jwk).and_then(decode) {
+                Ok(data) => checked = Ok((data.claims, jwk.algorithm.clone())),
+                Err(error) => match self.describe_claims(error.kind(), &unverified) {
+                    Some(reason) => return Err(reason),
+                    None => checked = checked.map_err(|_| WRONG_SIGNATURE.to_owned()),
+                },
+            }
+        }
+        let (claims, key) = checked?;
         let name = self.paths.name(&claims)?;
         let expires_s = claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64;
         if expires_s <= now_s {
@@ -133,42 +162,40 @@ impl TokenVerifier {
         if let Some(not_before) = claims.get("nbf") {
             let not_before = not_before.as_f64().ok_or("claim nbf is not a number")? as u64;
             if not_before > now_s.saturating_add(LEEWAY_S) {
-                return Err("not valid yet (claim nbf)".to_owned());
+                return Err("not valid yet (claim nbf): correct the issuer's clock".to_owned());
             }
         }
         let claimed = self.paths.roles(&claims);
         let mut roles: Vec<_> = claimed.names.iter().map(|role| self.with_prefix(role)).collect();
-        let strings = claimed.split.iter();
-        roles.extend(strings.clone().map(|it| format!("{DENY_ONLY}{}", self.with_prefix(it))));
-        let words = strings.flat_map(|it| it.split_whitespace()).map(|it| self.with_prefix(it));
-        let words = words.collect();
+        let deny_only = claimed.deny_only.iter();
+        roles.extend(deny_only.map(|it| format!("{DENY_ONLY}{}", self.with_prefix(it))));
         roles.extend(self.paths.omits_roles(&claims).then(|| UNKNOWN_ROLES.to_owned()));
-        let (name, key) = (self.with_prefix(name), jwk.algorithm.clone());
-        Ok(VerifiedToken { name, roles, words, expires_s, key })
+        Ok(VerifiedToken { name: self.with_prefix(name), roles, expires_s, key })
     }
 
     fn with_prefix(&self, name: &str) -> String {
         if self.name.is_empty() { name.to_owned() } else { format!("{}:{name}", self.name) }
     }
 
-    fn describe_error(&self, error: &jsonwebtoken::errors::Error) -> String {
-        let kind = error.kind();
-        let text = if matches!(kind, ErrorKind::InvalidAudience) {
-            if !self.name.is_empty() {
-                return format!(
-                    "the audience does not match access.issuers.{}.audience",
-                    self.name
-                );
-            }
-            "the audience does not match access.token_audience"
-        } else if matches!(kind, ErrorKind::InvalidIssuer) {
-            "the issuer does not match access.token_issuer"
-        } else if matches!(kind, ErrorKind::InvalidSignature) {
-            "signature verification failed"
+    /// Describes the claim for which a correctly signed token is refused; `None` for other errors.
+    fn describe_claims(&self, error: &ErrorKind, claims: &Value) -> Option<String> {
+        let is_missing =
+            |name: &str| matches!(error, ErrorKind::MissingRequiredClaim(it) if it == name);
+        if matches!(error, ErrorKind::InvalidAudience) || is_missing("aud") {
+            let setting = match self.name.as_str() {
+                "" => "access.token_audience".to_owned(),
+                name => format!("access.issuers.{name}.audience"),
+            };
+            let audience = quoted(&claims["aud"]);
+            Some(format!(
+                "its audience (claim aud) is {audience}: have the issuer set an audience that \
+                 {setting} lists"
+            ))
+        } else if matches!(error, ErrorKind::InvalidIssuer) || is_missing("iss") {
+            Some(issuer_mismatch(claims))
         } else {
-            "malformed, or missing a required claim (exp, aud, and iss if an issuer is set)"
-        };
-        text.to_owned()
+            is_missing("exp").then(|| "it has no expiry: have the issuer set claim exp".to_owned())
+        }
     }
 }
 

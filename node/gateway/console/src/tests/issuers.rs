@@ -8,7 +8,6 @@ use kontiki_broker::access::{
     Credentials, IssuerOptions, Kind, Options as AccessOptions, Origin, ResourceNames, Right,
     Rights, Rule, RuleSubject, feed_may_read,
 };
-use kontiki_broker::feeds::FeedOwner;
 use kontiki_broker::testing::{self, AuditFile};
 use kontiki_broker::{Client, Component, Error, Kind as ErrorKind, Parameter, ParameterKey};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
@@ -200,8 +199,7 @@ async fn a_token_gets_no_rights_of_a_password_and_escapes_no_deny_rule() {
         let may_read = |topic| client.allowed(Right::Read, Kind::Topic, topic);
         assert_eq!(["payments", "payroll", "own"].map(may_read), expected, "{claims}");
         assert_eq!(client.allowed(Right::Read, Kind::Queue, "jobs"), claims == ann(), "{claims}");
-        let (user, roles) = (client.principal().name().to_owned(), client.token_roles());
-        let owner = FeedOwner { user, roles, created_ms: client.user_created_ms() };
+        let owner = client.feed_owner().unwrap();
         let access = node.session().read_definitions(|it| Arc::clone(it.access())).await.unwrap();
         let copies = ["payments", "payroll", "own"].map(|it| feed_may_read(&access, &owner, it));
         assert_eq!(copies, expected, "the feed of {claims}");
@@ -209,29 +207,35 @@ async fn a_token_gets_no_rights_of_a_password_and_escapes_no_deny_rule() {
 }
 
 #[tokio::test]
-async fn a_string_claim_escapes_no_deny_rule_and_can_be_one_name() {
-    let issuer = Issuer::start(1).await;
-    for token_split_roles in [None, Some(false)] {
-        let base = AccessOptions { token_split_roles, ..AccessOptions::default() };
-        let node = start(issuer.options(base)).await;
-        node.session().create_role("External Staff".into()).await.unwrap();
-        let staff = || RuleSubject::Role("External Staff".into());
-        for (subject, allow, topic) in
-            [(RuleSubject::AllUsers, true, "pay"), (staff(), false, "pay"), (staff(), true, "own")]
-        {
-            let (rights, names) = (Rights::of(&[Right::Read]), ResourceNames::Exact(topic.into()));
-            let rule = Rule { subject, allow, rights, kind: Some(Kind::Topic), names };
-            node.session().add_rule(rule).await.unwrap();
-        }
-        let is_split = token_split_roles.is_none();
-        for (roles, expected) in
-            [("External Staff", [false, !is_split]), ("Wiki administrator", [true, is_split])]
-        {
-            let client = issuer.log_in(&node, 1, json!({ "sub": "bob", "roles": roles })).await;
-            let client = client.unwrap().refreshed().unwrap();
-            let reads = ["pay", "own"].map(|topic| client.allowed(Right::Read, Kind::Topic, topic));
-            assert_eq!(reads, expected, "{roles} {token_split_roles:?}");
-        }
+async fn only_a_scope_is_a_list_of_words_and_no_string_escapes_a_deny_rule() {
+    let (issuer, token_additional_roles_claims) = (Issuer::start(1).await, vec!["scope".into()]);
+    let base = AccessOptions { token_additional_roles_claims, ..AccessOptions::default() };
+    let node = start(issuer.options(base)).await;
+    let role = |name: &str| RuleSubject::Role(name.into());
+    for name in ["External Staff", "temps"] {
+        node.session().create_role(name.into()).await.unwrap();
+    }
+    for (subject, allow, topic) in [
+        (RuleSubject::AllUsers, true, "pay"),
+        (role("External Staff"), false, "pay"),
+        (role("External Staff"), true, "own"),
+        (role("temps"), false, "pay"),
+    ] {
+        let (rights, names) = (Rights::of(&[Right::Read]), ResourceNames::Exact(topic.into()));
+        let rule = Rule { subject, allow, rights, kind: Some(Kind::Topic), names };
+        node.session().add_rule(rule).await.unwrap();
+    }
+    for (claim, text, expected) in [
+        ("roles", "External Staff", [false, true]),
+        ("roles", "Wiki administrator", [true, false]),
+        ("roles", "Wiki temps", [false, false]),
+        ("scope", "External Staff", [false, false]),
+        ("scope", "openid administrator", [true, true]),
+    ] {
+        let claims = json!({ "sub": "bob", "roles": [], claim: text });
+        let client = issuer.log_in(&node, 1, claims).await.unwrap().refreshed().unwrap();
+        let reads = ["pay", "own"].map(|topic| client.allowed(Right::Read, Kind::Topic, topic));
+        assert_eq!(reads, expected, "{claim} {text}");
     }
 }
 
@@ -267,8 +271,7 @@ async fn the_feed_of_a_token_loses_the_roles_of_a_user_that_becomes_local() {
     let node = start(issuer.options(AccessOptions::default())).await;
     node.create_user("ann", "", &["administrator"]).await;
     let client = issuer.log_in(&node, 1, ann()).await.unwrap();
-    let (roles, created_ms) = (client.token_roles(), client.user_created_ms());
-    let owner = FeedOwner { user: "ann".into(), roles, created_ms };
+    let owner = client.feed_owner().unwrap();
     for (origin, expected) in [(Origin::External, true), (Origin::Local, false)] {
         node.session().set_user_origin("ann".into(), origin).await.unwrap();
         let access = node.session().read_definitions(|it| Arc::clone(it.access())).await.unwrap();

@@ -198,10 +198,7 @@ impl RequestReader {
             (true, _) => Ok((options.request_bytes_max, Purpose::Small)),
             (false, ApiKey::ApiVersions) => Ok((UNAUTHENTICATED_BYTES_MAX, Purpose::Small)),
             (false, _) if row.dispatch.is_none() => Ok((UNAUTHENTICATED_BYTES_MAX, Purpose::Small)),
-            (false, key) => {
-                let reason = format!("authentication required for {key:?}");
-                Err(CloseReason(reason))
-            }
+            (false, key) => Err(self.caller.refuse(key)),
         }
     }
 

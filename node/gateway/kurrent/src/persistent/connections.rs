@@ -74,8 +74,8 @@ pub(super) async fn describe(broker: &Broker, session: &Session, queue: &str, in
     let responses = Box::pin(broker.query_gateways(format!("{QUERY_PREFIX}{queue}").into())).await;
     let responses = responses.into_iter().filter_map(|body| Info::decode(body).ok());
     let mut found: Vec<Connection> = responses.flat_map(|it| it.connections).collect();
-    let (own, sees_all) = (session.client().principal().name(), session.sees_all_connections());
-    for hidden in found.iter_mut().filter(|it| !sees_all && it.user != own) {
+    let (own, sees_all) = (session.client().user(), session.sees_all_connections());
+    for hidden in found.iter_mut().filter(|it| !sees_all && Some(&*it.user) != own) {
         (hidden.address, hidden.user, hidden.name) = (String::new(), String::new(), String::new());
     }
     found.resize(found.len().max(info.connections.len()), Connection::default());

@@ -6,13 +6,14 @@ use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use kontiki_shards::Error;
-use kontiki_state::catalog::access::{ADMINISTRATOR, Kind, Quota, Right};
+use kontiki_state::catalog::access::{ADMINISTRATOR, Password, Quota};
 
 use super::{Authenticator, CACHE_ENTRIES_MAX, not_authenticated};
-use crate::claims::{DENY_ONLY, OTHER_USER, UNKNOWN_ROLES};
+use crate::claims::OTHER_USER;
 use crate::client::{Client, Identity, Principal};
 use crate::credential::Credential;
-use crate::grants::{Grants, applies_to};
+use crate::grants::Grants;
+use crate::roles::{self, LoginKind, certificate_user};
 use crate::usage::Usage;
 
 /// An identity and the credential that authenticated it.
@@ -38,20 +39,20 @@ impl Authenticator {
     pub(super) fn log_in(
         &self,
         name: &str,
-        token_roles: &[String],
+        kind: &LoginKind,
         credential: Arc<Credential>,
     ) -> Result<Arc<Login>, Error> {
         if self.time_left(&credential) == Some(Duration::ZERO) {
             return Err(not_authenticated("credential expired: get a new token"));
         }
-        self.resolve_login(name, token_roles, credential)
+        self.resolve_login(name, kind, credential)
     }
 
     /// Creates a login unless the credential was revoked. Does not check expiry.
     fn resolve_login(
         &self,
         name: &str,
-        token_roles: &[String],
+        kind: &LoginKind,
         credential: Arc<Credential>,
     ) -> Result<Arc<Login>, Error> {
         // Read the version of the access rules before the lookup. If they change during it, the
@@ -61,23 +62,37 @@ impl Authenticator {
         if let Some(reason) = credential.revocation(name, &secrets, &self.0.issuers, &access) {
             return Err(not_authenticated(reason));
         }
-        let is_token = matches!(*credential, Credential::Token { .. });
         let identity = match matches!(*credential, Credential::FilePassword(_)) {
             true => self.file_administrator(name),
-            false => self.resolve_identity(name, is_token.then_some(token_roles))?,
+            false => self.resolve_identity(name, kind)?,
         };
-        // A user who may change users and rules can give itself every other permission.
-        if matches!(*credential, Credential::Certificate)
-            && !self.0.options.certificate_administrators
-            && identity.grants.allow(Right::Alter, Kind::Access, "")
-        {
-            return Err(not_authenticated(format!(
-                "user {name:?} is an administrator and cannot log in with a client certificate, \
-                 because access.certificate_administrators is false: use a password, an access key \
-                 or a token"
-            )));
-        }
         Ok(Arc::new(Login { identity, credential, verified }))
+    }
+
+    /// Returns the client that a login of this kind would get now, without a credential.
+    ///
+    /// # Errors
+    /// Such a login is refused, or the user has no such credential.
+    pub fn client_of(&self, name: &str, kind: LoginKind) -> Result<Client, Error> {
+        let user = self.access().user(name).cloned();
+        let password = user.as_ref().and_then(|user| user.password.as_ref());
+        let missing = |what| Err(not_authenticated(format!("user {name:?} has no {what}")));
+        let identity = match kind {
+            LoginKind::Password if self.secrets().is_administrator(name) => {
+                self.file_administrator(name)
+            }
+            LoginKind::Password if password.is_none_or(|it| *it == Password::placeholder()) => {
+                return missing("password");
+            }
+            LoginKind::AccessKey if user.as_ref().is_none_or(|it| it.keys.is_empty()) => {
+                return missing("access key");
+            }
+            LoginKind::Password
+            | LoginKind::AccessKey
+            | LoginKind::Token { .. }
+            | LoginKind::Certificate => self.resolve_identity(name, &kind)?,
+        };
+        Ok(Client { identity, from: None, auth: Some(self.clone()), login: None })
     }
 
     /// Re-evaluates the permissions of a client with a long-lived connection. The caller must check
@@ -88,8 +103,7 @@ impl Authenticator {
     pub fn renew(&self, client: &Client) -> Result<Client, Error> {
         let Some(old) = &client.login else { return Ok(client.clone()) };
         let name = old.identity.principal.name();
-        let new =
-            self.resolve_login(name, &old.identity.token_roles, Arc::clone(&old.credential))?;
+        let new = self.resolve_login(name, &old.identity.kind, Arc::clone(&old.credential))?;
         // A user that was deleted and recreated under the same name is a different user.
         if old.identity.created_ms.is_some_and(|created| new.identity.created_ms != Some(created)) {
             return Err(not_authenticated(format!("user {name:?} was deleted")));
@@ -167,20 +181,14 @@ impl Authenticator {
             usage: self.usage(Account::FileAdministrator(Arc::clone(&name)), self.default_quota()),
             principal: Principal::User(name),
             created_ms: None,
-            token_roles: Vec::new(),
+            kind: LoginKind::Password,
             roles: vec![ADMINISTRATOR.to_owned()],
-            is_namesake: false,
         })
     }
 
-    /// Returns the current identity of a user, from the cache if possible. `token_roles` is `None`
-    /// for other credentials than tokens.
-    fn resolve_identity(
-        &self,
-        name: &str,
-        token_roles: Option<&[String]>,
-    ) -> Result<Arc<Identity>, Error> {
-        let key = (name.to_owned(), token_roles.map(<[String]>::to_vec));
+    /// Returns the current identity of a login, from the cache if possible.
+    fn resolve_identity(&self, name: &str, kind: &LoginKind) -> Result<Arc<Identity>, Error> {
+        let key = (name.to_owned(), kind.clone());
         let epoch = self.epoch();
         let cached =
             self.0.identities.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
@@ -190,47 +198,23 @@ impl Authenticator {
             return Ok(identity);
         }
         let access = self.access();
+        let roles = roles::resolve(&access, name, kind, self.secrets().is_administrator(name));
+        let roles = roles.map_err(not_authenticated)?;
         let user = access.user(name);
-        if user.is_some_and(|user| user.disabled) {
-            return Err(not_authenticated(format!(
-                "user {name:?} is disabled: an administrator can enable it"
-            )));
-        }
-        let (is_token, token_roles) = (token_roles.is_some(), token_roles.unwrap_or_default());
-        let mut roles = user.map(|user| user.roles.clone()).unwrap_or_default();
-        // A provider's account of the same name may belong to somebody else than a local user.
-        // It gets none of that user's roles, but must not escape their deny rules.
-        let is_namesake = is_token && user.is_some_and(|user| user.is_local());
-        if is_namesake {
-            let is_denied = access.rules().any(|row| {
-                let rule = &row.rule;
-                !rule.allow && applies_to(rule, name, &roles) && !applies_to(rule, name, &[])
-            });
-            roles = Vec::from_iter(is_denied.then(|| UNKNOWN_ROLES.to_owned()));
-            roles.extend(access.permissions(name).next().map(|_| OTHER_USER.to_owned()));
-        }
-        let has_effect = |role: &&String| {
-            access.has_role(role.strip_prefix(DENY_ONLY).unwrap_or(role)) || *role == UNKNOWN_ROLES
-        };
-        roles.extend(token_roles.iter().filter(has_effect).cloned());
-        if !is_token && self.secrets().is_administrator(name) {
-            roles.push(ADMINISTRATOR.to_owned());
-        }
-        roles.sort_unstable();
-        roles.dedup();
         // The usage is shared by name, so all of its logins must apply the same quota.
-        let quota = user.and_then(|user| user.quota).unwrap_or(self.default_quota());
-        let name: Arc<str> = name.into();
-        // The owner of a feed inherits no denials from it, and a namesake is not that owner.
-        let owner = if is_namesake { "" } else { &*name };
+        let own = (*kind == LoginKind::Certificate).then(|| certificate_user(name));
+        let limited = own.and_then(|it| access.user(&it)).filter(|it| it.quota.is_some()).or(user);
+        let account = Account::User(limited.map_or(name, |it| &it.name).into());
+        let quota = limited.and_then(|it| it.quota).unwrap_or(self.default_quota());
+        // The owner of a feed inherits no denials from it, and another user is not that owner.
+        let owner = if roles::has(&roles, OTHER_USER) { "" } else { name };
         let identity = Arc::new(Identity {
-            grants: self.inheritance().apply(owner, Grants::of(&access, &name, &roles)),
-            usage: self.usage(Account::User(Arc::clone(&name)), quota),
-            principal: Principal::User(name),
+            grants: self.inheritance().apply(owner, Grants::of(&access, name, &roles)),
+            usage: self.usage(account, quota),
+            principal: Principal::User(name.into()),
             created_ms: user.map(|user| user.created_ms),
-            token_roles: token_roles.to_vec(),
+            kind: kind.clone(),
             roles,
-            is_namesake,
         });
         let mut all = self.0.identities.write().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= CACHE_ENTRIES_MAX {

@@ -8,6 +8,7 @@ use kontiki_shards::Error;
 use super::{Authenticator, not_authenticated};
 use crate::client::Client;
 use crate::credential::Credential;
+use crate::roles::LoginKind;
 
 impl Authenticator {
     /// Counts and audits a request whose signature is missing, malformed or expired.
@@ -31,9 +32,11 @@ impl Authenticator {
         let owner = access.user_with_key(id);
         let key = owner.and_then(|user| user.keys.iter().find(|key| key.id == id));
         let found = match owner.zip(key.map(|key| verify(&key.secret))) {
-            Some((user, true)) => {
-                self.log_in(&user.name, &[], Arc::new(Credential::AccessKey { id: id.to_owned() }))
-            }
+            Some((user, true)) => self.log_in(
+                &user.name,
+                &LoginKind::AccessKey,
+                Arc::new(Credential::AccessKey { id: id.to_owned() }),
+            ),
             Some((_, false)) => {
                 Err(not_authenticated(format!("invalid signature for access key {id:?}")))
             }

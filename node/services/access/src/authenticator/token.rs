@@ -12,9 +12,10 @@ use crate::claims::DENY_ONLY;
 use crate::client::Principal;
 use crate::credential::Credential;
 use crate::key_cache::KeyCache;
-use crate::tokens::parse_keys;
+use crate::keys::{KEY_TYPES, parse_keys};
+use crate::roles::LoginKind;
 
-/// Precedes the reason for which a token is refused. The reason never quotes the token.
+/// Precedes the reason for which a token is refused.
 pub(super) const INVALID_TOKEN: &str = "invalid token: ";
 
 impl Authenticator {
@@ -26,7 +27,7 @@ impl Authenticator {
 
     pub(super) async fn check_token(&self, token: &str) -> Result<Arc<Login>, Error> {
         let invalid = |why: &str| not_authenticated(format!("{INVALID_TOKEN}{why}"));
-        let issuer = self.0.issuers.of_token(token).map_err(invalid)?;
+        let issuer = self.0.issuers.of_token(token).map_err(|why| invalid(&why))?;
         if !issuer.await_key(token).await {
             let detail = "the token's signing key cannot be fetched from its issuer: try again, \
                           and see `kontiki cluster health`";
@@ -44,15 +45,9 @@ impl Authenticator {
         for role in bearer.roles.iter_mut().filter(|role| foreign_prefix(role).is_some()) {
             role.insert_str(0, DENY_ONLY);
         }
-        let access = self.access();
-        for role in
-            bearer.words.iter().filter(|it| access.has_role(it) && bearer.roles.contains(it))
-        {
-            issuer.warn_of_split(&bearer.name, role);
-        }
         let issuer = issuer.verifier.name.clone();
         let credential = Credential::Token { expires_s: bearer.expires_s, issuer, key: bearer.key };
-        self.log_in(&bearer.name, &bearer.roles, Arc::new(credential))
+        self.log_in(&bearer.name, &LoginKind::Token { roles: bearer.roles }, Arc::new(credential))
     }
 
     /// Keeps the keys of the issuer `name` current, until it is dropped. `fetch` returns the
@@ -62,11 +57,12 @@ impl Authenticator {
         F: Future<Output = Result<Vec<u8>, String>>,
     {
         let Some(issuer) = self.0.issuers.named(name) else { return };
-        let url = issuer.verifier.issuer.as_deref().unwrap_or_default();
+        let url = &*kontiki_text::mask_url(issuer.verifier.issuer.as_deref().unwrap_or_default());
         let cache = KeyCache::new(dir, name, &self.0.options.all_issuers()[name]);
         loop {
-            let fetched = fetch().await.and_then(|document| {
-                parse_keys(&document).map_err(|why| format!("its JWKS is invalid ({why:.200})"))
+            let fetched = fetch().await.and_then(|document| match parse_keys(&document) {
+                Ok(keys) if keys.is_empty() => Err(format!("its JWKS has no key of {KEY_TYPES}")),
+                keys => keys.map_err(|why| format!("its JWKS is invalid ({why:.200})")),
             });
             let fetched = fetched.map_err(|why| format!("{url}: {why}"));
             let (cache, now_ms, mut cached) = (cache.clone(), self.0.node.wall_ms(), None);
@@ -98,7 +94,8 @@ impl Authenticator {
     #[must_use]
     pub fn keyless_issuers(&self) -> Vec<String> {
         let keyless = self.0.issuers.all().iter().filter(|it| self.is_enabled() && it.lacks_keys());
-        keyless.filter_map(|issuer| issuer.verifier.issuer.clone()).collect()
+        let urls = keyless.filter_map(|issuer| issuer.verifier.issuer.as_deref());
+        urls.map(|url| kontiki_text::mask_url(url).to_string()).collect()
     }
 
     /// Describes each issuer whose keys the last attempt failed to fetch.

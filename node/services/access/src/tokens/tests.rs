@@ -1,10 +1,9 @@
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde_json::json;
 
 use super::*;
+use crate::keys::parse_keys;
 
 const NOW_S: u64 = 1_700_000_000;
 
@@ -41,7 +40,7 @@ impl Issuer {
 
 fn verifier() -> TokenVerifier {
     let options = crate::Options {
-        token_audience: Some("kontiki".to_owned()),
+        token_audience: Some(crate::Audiences::Many(vec!["console".into(), "kontiki".into()])),
         token_issuer: Some("https://issuer".to_owned()),
         ..crate::Options::default()
     };
@@ -70,13 +69,7 @@ fn a_valid_token_yields_its_user_and_roles() {
     let key = keys[0].algorithm.clone();
     assert_eq!(
         bearer,
-        VerifiedToken {
-            name: "ann".to_owned(),
-            roles,
-            words: vec![],
-            expires_s: 4_102_444_800,
-            key
-        }
+        VerifiedToken { name: "ann".to_owned(), roles, expires_s: 4_102_444_800, key }
     );
 }
 
@@ -92,11 +85,17 @@ fn invalid_tokens_are_rejected_with_the_reason() {
             .expect_err("the token is invalid")
     };
     assert!(rejection(&header(), "exp", json!(1_000_000)).contains("expired"));
-    assert!(rejection(&header(), "exp", Value::Null).contains("missing a required claim"));
+    assert!(rejection(&header(), "exp", Value::Null).contains("set claim exp"));
     assert!(rejection(&header(), "nbf", json!("soon")).contains("not a number"));
-    assert!(rejection(&header(), "aud", json!("others")).contains("token_audience"));
-    assert!(rejection(&header(), "iss", json!("others")).contains("token_issuer"));
-    assert!(rejection(&header(), "iss", Value::Null).contains("missing a required claim"));
+    for (claim, setting) in [("aud", "access.token_audience"), ("iss", "access.token_issuer")] {
+        for (value, shown) in [(json!("others\n"), r#"is "others\n""#), (Value::Null, "is missing")]
+        {
+            let reason = rejection(&header(), claim, value);
+            assert!(reason.contains(setting) && reason.contains(shown), "{reason}");
+        }
+    }
+    let reason = rejection(&json!({ "alg": "ES512", "kid": "one" }), "sub", json!("ann"));
+    assert!(reason.contains("\"ES512\"") && reason.contains("ES384, EdDSA"), "{reason}");
     assert!(rejection(&header(), "sub", json!("")).contains("claim sub is missing or empty"));
     let unknown = json!({ "alg": "ES256", "kid": "two" });
     assert!(rejection(&unknown, "sub", json!("ann")).contains("jwks_file"));
@@ -114,9 +113,13 @@ fn invalid_tokens_are_rejected_with_the_reason() {
 }
 
 #[test]
-fn a_file_without_keys_is_rejected() {
-    assert!(parse_keys(b"{\"keys\":[]}").is_err());
-    assert!(parse_keys(b"keys").is_err());
+fn keys_that_share_an_id_or_have_none_are_all_tried() {
+    let issuer = Issuer::new();
+    let keys = [Issuer::new().keys(), issuer.keys(), Issuer::new().keys()].concat();
+    for header in [header(), json!({ "alg": "ES256" })] {
+        let bearer = verifier().check(&keys, &issuer.token(&header, &claims()), NOW_S).unwrap();
+        assert_eq!(bearer.key, keys[1].algorithm);
+    }
 }
 
 #[test]
