@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_access::{
-    Decision, Kind, NewUser, Origin, QuotaChange, Right, Role, Rule, RuleRow, User, UserAccess,
+    Decision, NewUser, Origin, Question, QuotaChange, Role, Rule, RuleRow, User, UserAccess,
     UserChange, format_rule,
 };
 use kontiki_shards::options::bounds;
@@ -171,19 +171,16 @@ impl Session {
         call.finish(Ok(self.caller.auth.user_access(name)))
     }
 
-    /// Returns whether `user` has `right` on a resource, and why.
+    /// Returns whether a login has a right on a resource, and why.
     ///
     /// # Errors
-    /// The client lacks permission to list rules.
-    pub fn explain_right(
-        &self,
-        user: &str,
-        right: Right,
-        kind: Kind,
-        name: &str,
-    ) -> Result<Decision, Error> {
+    /// The client lacks permission to list rules, or this node's copy of the catalog may be stale.
+    pub fn check_permission(&self, question: &Question<'_>) -> Result<Decision, Error> {
         let call = self.caller.start(Verb::ListRules, "")?;
-        call.finish(Ok(self.caller.auth.explain(user, right, kind, name)))
+        // An administrator of the file is served even then, but the client in question is not.
+        let is_current = self.caller.catalog.is_current();
+        let decision = is_current.then(|| self.caller.auth.explain(question));
+        call.finish(decision.ok_or_else(Error::not_caught_up))
     }
 
     /// Creates an access key for a user. Returns its id and secret.

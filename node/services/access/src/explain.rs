@@ -1,51 +1,53 @@
-//! Shows administrators where a user's rights come from. The decisions are those of `grants`.
+//! Answers whether a login has a right, and why. The answer is that of the [`Client`] which the
+//! login would get; only the reason is worked out here.
 
 use std::sync::Arc;
 
 use kontiki_state::catalog::access::{
-    ADMINISTRATOR, Access, Kind, READER, Right, Rule, RuleRow, User, WRITER,
+    ADMINISTRATOR, Access, Kind, READER, Right, RuleRow, User, WRITER,
 };
+use kontiki_state::catalog::host;
 
-use crate::Authenticator;
 use crate::grants::{Grants, applies_to};
+use crate::{Authenticator, Client, LoginKind, format_acl, format_rule, is_certificate_user};
 
-/// The sources of a user's rights, except roles that a token lists.
+/// What the cluster stores about a name.
 #[derive(Debug, Clone)]
 pub struct UserAccess {
     /// The stored user; `None` for a name that only a file, certificate or token defines.
     pub user: Option<Arc<User>>,
     /// Whether this node's administrator file lists the name.
     pub is_file_administrator: bool,
-    /// The user's roles.
-    pub roles: Vec<String>,
-    /// The rules for the user, their roles and everybody, sorted by number.
+    /// The rules for the name, the stored user's roles and everybody, sorted by number.
     pub rules: Vec<Arc<RuleRow>>,
     /// RabbitMQ-style permissions: the virtual host, and the patterns in JSON.
     pub permissions: Vec<(String, String)>,
 }
 
-/// Whether a user has a right, and why.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Decision {
-    /// Whether the user has the right.
-    pub is_allowed: bool,
-    /// The reason. If several apply, this is one of them.
-    pub basis: Basis,
+/// A login, and a right on a resource.
+#[derive(Debug, Clone)]
+pub struct Question<'a> {
+    /// The name of the user, or that in the token or certificate.
+    pub user: &'a str,
+    /// `None` selects the user's own kind of credential.
+    pub login: Option<LoginKind>,
+    /// The right that the client needs.
+    pub right: Right,
+    /// The kind of the resource.
+    pub kind: Kind,
+    /// The name of the resource, with the prefix of its virtual host.
+    pub name: &'a str,
 }
 
-/// The reason for a [`Decision`].
+/// The answer to a [`Question`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Basis {
-    /// The user cannot log in.
-    Disabled,
-    /// A built-in role grants the right.
-    Role(&'static str),
-    /// A rule allows or denies it.
-    Rule(Arc<RuleRow>),
-    /// A permission in a virtual host grants it.
-    Permission,
-    /// Nothing grants it.
-    NoGrant,
+pub struct Decision {
+    /// Whether the client has the right.
+    pub is_allowed: bool,
+    /// The kind of login that the answer is for.
+    pub login: LoginKind,
+    /// The reason, for people. If several apply, this is one of them.
+    pub reason: String,
 }
 
 impl Authenticator {
@@ -55,59 +57,149 @@ impl Authenticator {
         self.secrets().administrator_names().cloned().collect()
     }
 
-    /// Returns the sources of a user's rights. The user need not be stored.
+    /// Returns what the cluster stores about a name, which need not be a stored user.
     #[must_use]
     pub fn user_access(&self, name: &str) -> UserAccess {
         let (access, is_file_administrator) =
             (self.access(), self.secrets().is_administrator(name));
         let user = access.user(name).map(|it| self.node().catalog.read(|all| all.with_origin(it)));
-        let mut roles = user.as_ref().map(|user| user.roles.clone()).unwrap_or_default();
-        roles.extend(is_file_administrator.then(|| ADMINISTRATOR.to_owned()));
-        roles.sort_unstable();
-        roles.dedup();
+        let roles = user.as_ref().map_or(&[][..], |user| &user.roles);
         let mut rules = self.rules();
-        rules.retain(|row| applies_to(&row.rule, name, &roles));
+        rules.retain(|row| applies_to(&row.rule, name, roles));
         let permissions = access.permissions(name);
         let permissions =
             permissions.map(|row| (row.key.host.clone(), row.value.clone())).collect();
-        UserAccess { user, is_file_administrator, roles, rules, permissions }
+        UserAccess { user, is_file_administrator, rules, permissions }
     }
 
-    /// Decides whether the user `user` has `right` on a resource, and finds the reason.
+    /// Returns what this node would decide for a client, and why.
     #[must_use]
-    pub fn explain(&self, user: &str, right: Right, kind: Kind, name: &str) -> Decision {
-        let UserAccess { user: stored, is_file_administrator, roles, rules, .. } =
-            self.user_access(user);
-        if !is_file_administrator && stored.is_some_and(|stored| stored.disabled) {
-            return Decision { is_allowed: false, basis: Basis::Disabled };
-        }
-        let inheritance = self.inheritance();
-        let grants = inheritance.apply(user, Grants::of(&self.access(), user, &roles));
-        if !grants.allow(right, kind, name) {
-            let denies = |row: &Arc<RuleRow>| {
-                inheritance.apply(user, grants_of(&row.rule)).is_denied(right, kind, name)
-            };
-            let basis = rules.into_iter().find(denies).map_or(Basis::NoGrant, Basis::Rule);
-            return Decision { is_allowed: false, basis };
-        }
-        let role = [ADMINISTRATOR, WRITER, READER].into_iter().find(|role| {
-            let alone = [(*role).to_owned()];
-            roles.contains(&alone[0])
-                && Grants::of(&Access::default(), user, &alone).allow(right, kind, name)
-        });
-        // A rule whose own rights are all denied does not imply `Describe`.
-        let allows = |row: &Arc<RuleRow>| {
-            let is_effective =
-                |it: &Right| row.rule.rights.has(*it) && grants.allow(*it, kind, name);
-            grants_of(&row.rule).allow(right, kind, name) && Right::ALL.iter().any(is_effective)
+    pub fn explain(&self, question: &Question<'_>) -> Decision {
+        let login = question.login.clone().unwrap_or_else(|| self.usual_login(question.user));
+        // Users are listed as `CN=NAME`, but their certificates have only NAME.
+        let is_certified = login == LoginKind::Certificate && is_certificate_user(question.user);
+        let common_name = question.user.split_once('=').filter(|_| is_certified);
+        let user = common_name.map_or(question.user.into(), |(_, name)| name.replace("\\,", ","));
+        let client = match login {
+            LoginKind::Token { .. } if !self.accepts_tokens() => {
+                Err("this node accepts no tokens".to_owned())
+            }
+            LoginKind::Token { .. }
+            | LoginKind::Password
+            | LoginKind::AccessKey
+            | LoginKind::Certificate => {
+                self.client_of(&user, login.clone()).map_err(|it| it.detail)
+            }
         };
-        let rule = || rules.into_iter().find(allows).map_or(Basis::Permission, Basis::Rule);
-        Decision { is_allowed: true, basis: role.map_or_else(rule, Basis::Role) }
+        let (is_allowed, reason) = match client {
+            Ok(client) => self.decide(&client, question),
+            Err(why) => (false, format!("the login is refused: {why}")),
+        };
+        if self.is_enabled() {
+            return Decision { is_allowed, login, reason };
+        }
+        let outcome = if is_allowed { "allowed" } else { "denied" };
+        let reason = format!("logins are off; with them, it would be {outcome}, because {reason}");
+        Decision { is_allowed: true, login, reason }
+    }
+
+    fn usual_login(&self, name: &str) -> LoginKind {
+        let access = self.access();
+        let user = access.user(name);
+        if self.secrets().is_administrator(name) || user.is_some_and(|it| it.password.is_some()) {
+            LoginKind::Password
+        } else if user.is_some_and(|it| !it.keys.is_empty()) {
+            LoginKind::AccessKey
+        } else if !self.accepts_tokens()
+            || is_certificate_user(name)
+            || user.is_some_and(|it| it.is_local())
+        {
+            LoginKind::Certificate
+        } else {
+            LoginKind::Token { roles: Vec::new() }
+        }
+    }
+
+    fn decide(&self, client: &Client, question: &Question<'_>) -> (bool, String) {
+        let Question { right, kind, name, .. } = *question;
+        let (host, local) = host::split(name);
+        let has_default_exchange = right == Right::Write && client.may_use_default_exchange(&host);
+        let is_default_exchange = kind == Kind::Exchange && matches!(local, "" | "amq.default");
+        if right == Right::Write && is_default_exchange && !client.may_do_everything() {
+            let reason = match has_default_exchange {
+                true => "a permission in the virtual host allows it, for all of its queues",
+                false => "the default exchange reaches only the queues that the client may write",
+            };
+            return (has_default_exchange, reason.to_owned());
+        }
+        let is_allowed = client.allowed(right, kind, name);
+        if !is_allowed && has_default_exchange && matches!(kind, Kind::Queue | Kind::Topic) {
+            let reason = "a permission on `amq.default` allows publishing to it through the \
+                          default exchange, as in RabbitMQ; other ways to write to it are denied";
+            return (true, reason.to_owned());
+        }
+        let mut reason =
+            if is_allowed { grant(client, question) } else { self.denial(client, question) };
+        let has_configs = matches!(kind, Kind::Topic | Kind::Group | Kind::Cluster)
+            && matches!(right, Right::Alter | Right::Describe);
+        if has_configs && client.allowed_on_configs(right, kind, name) != is_allowed {
+            let outcome = if is_allowed { "do not allow" } else { "allow" };
+            reason = format!("{reason}; but Kafka ACLs {outcome} it for the settings");
+        }
+        (is_allowed, reason)
+    }
+
+    fn denial(&self, client: &Client, question: &Question<'_>) -> String {
+        let Question { right, kind, name, .. } = *question;
+        let (inheritance, owner) = (self.inheritance(), client.user().unwrap_or_default());
+        for row in client.rules() {
+            if grants_of(&row).is_denied(right, kind, name) {
+                return format!("rule {} denies it: {}", row.number, format_row(&row));
+            }
+            if inheritance.apply(owner, grants_of(&row)).is_denied(right, kind, name) {
+                let (number, rule) = (row.number, format_row(&row));
+                return format!("a feed passes on the denial of rule {number}: {rule}");
+            }
+        }
+        match client.user() {
+            Some(_) => "nothing allows it".to_owned(),
+            None => "nothing allows it; this login gets no rights of the user with its name".into(),
+        }
     }
 }
 
-fn grants_of(rule: &Rule) -> Grants {
-    let mut grants = Grants::default();
-    grants.add(rule);
-    grants
+fn grant(client: &Client, question: &Question<'_>) -> String {
+    let Question { user, right, kind, name, .. } = *question;
+    let roles = [ADMINISTRATOR, WRITER, READER].map(str::to_owned);
+    let role = roles.iter().filter(|role| client.roles().contains(role)).find(|role| {
+        Grants::of(&Access::default(), user, std::slice::from_ref(role)).allow(right, kind, name)
+    });
+    if let Some(role) = role {
+        return format!("the built-in role {role} allows it");
+    }
+    // A rule whose own rights are all denied does not imply `Describe`.
+    let allows = |row: &Arc<RuleRow>| {
+        let own = grants_of(row);
+        let is_effective = |it: &Right| {
+            let is_implied =
+                *it == Right::Describe && !row.rule.rights.has(*it) && row.acl.is_none();
+            !is_implied && own.allow(*it, kind, name) && client.allowed(*it, kind, name)
+        };
+        own.allow(right, kind, name) && Right::ALL.iter().any(is_effective)
+    };
+    match client.rules().into_iter().find(allows) {
+        Some(row) => format!("rule {} allows it: {}", row.number, format_row(&row)),
+        None => "a permission in the virtual host allows it".to_owned(),
+    }
+}
+
+fn grants_of(row: &RuleRow) -> Grants {
+    Grants::default().with_rules([row])
+}
+
+fn format_row(row: &RuleRow) -> String {
+    match row.acl {
+        Some(_) => row.acls().iter().map(format_acl).collect::<Vec<_>>().join("; "),
+        None => format_rule(&row.rule),
+    }
 }

@@ -55,8 +55,8 @@ mod usage;
 
 pub use kontiki_state::catalog::Origin;
 pub use kontiki_state::catalog::access::{
-    ADMINISTRATOR, AclOperation, Kind, Quota, QuotaChange, ROLES, ResourceNames, Right, Rights,
-    Role, Rule, RuleRow, RuleSubject, ScramHash, USERS_MAX, User, can_have_password,
+    ADMINISTRATOR, AclOperation, Kind, Password, Quota, QuotaChange, ROLES, ResourceNames, Right,
+    Rights, Role, Rule, RuleRow, RuleSubject, ScramHash, USERS_MAX, User, can_have_password,
 };
 pub use kontiki_state::catalog::client_quota::{
     ClientQuota, EntityName, QuotaEntity, RateChange, Traffic,
@@ -68,7 +68,7 @@ pub use self::admin::{NewUser, PASSWORD_BYTES_MIN, UserChange};
 pub use self::audit::{AUDIT_TARGET, AuditEvent};
 pub use self::authenticator::{AuthenticatedClient, Authenticator, Credentials};
 pub use self::client::{Client, Principal};
-pub use self::explain::{Basis, Decision, UserAccess};
+pub use self::explain::{Decision, Question, UserAccess};
 pub use self::exposure::{Exposure, Opening};
 pub use self::feeds::{feed_may_read, feed_topics, is_feed_owner_active};
 pub use self::grants::{may_have_role, readable_subjects, readable_topics};

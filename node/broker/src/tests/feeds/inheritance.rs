@@ -1,6 +1,6 @@
 //! A feed and its queues inherit the deny rules of its topics.
 
-use kontiki_access::{Acl, AclOperation, Basis, Credentials, Kind, Right, Rule};
+use kontiki_access::{Acl, AclOperation, Credentials, Kind, Question, Right, Rule};
 
 use super::*;
 use crate::exchanges::{BindingQuery, ExchangeKind};
@@ -28,8 +28,10 @@ async fn a_denied_topic_cannot_be_read_through_a_feed_or_its_dead_letters() {
             assert!(!is_permitted(denied.peek(queue, 0, 1).await), "{queue}");
             assert!(!is_permitted(denied.purge_queue(queue).await), "{queue}");
             assert!(is_permitted(denied.describe_queue(queue).await), "{queue}");
-            let decision = authenticator(&node).explain("ann", Right::Read, Kind::Queue, queue);
-            assert!(!decision.is_allowed && matches!(decision.basis, Basis::Rule(_)));
+            let (right, kind) = (Right::Read, Kind::Queue);
+            let question = Question { user: "ann", login: None, right, kind, name: queue };
+            let reason = authenticator(&node).explain(&question).reason;
+            assert!(reason.ends_with("rule 3: deny ann read topic t"), "{reason}");
         }
         assert!(is_permitted(denied.peek("other", 0, 1).await));
         assert!(!is_permitted(denied.delete_exchange("failed", false).await));

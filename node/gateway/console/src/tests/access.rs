@@ -21,33 +21,41 @@ async fn add_rule(node: &TestNode, allow: bool, subject: Value, right: &str, nam
     change(node, "rule/add", input).await["number"].clone()
 }
 
-/// Returns the decision on a queue: whether it is allowed, its basis, and the rule or role.
-async fn check(node: &TestNode, user: &str, right: &str, queue: &str) -> Value {
+/// Asserts the start of the decision on a queue. `user` may be followed by further parameters.
+async fn check(node: &TestNode, user: &str, right: &str, queue: &str, expected: &str) {
     let path = format!("/api/access/check?user={user}&right={right}&kind=queue&resource={queue}");
     let view = node.view(&path, ROOT).await;
-    let source = if view["rule"].is_null() { &view["role"] } else { &view["rule"]["number"] };
-    json!([view["is_allowed"], view["basis"], source])
+    let [login, reason] = ["login", "reason"].map(|field| view[field].as_str().unwrap());
+    let found = format!("{} {login}: {reason}", view["is_allowed"]);
+    assert!(found.starts_with(expected), "{user} {right} {queue}: {found}");
 }
 
 #[tokio::test]
 async fn a_check_names_the_deciding_rule_or_role() {
     let (node, _dir) = node_with_auth().await;
     change(&node, "role/create", json!({ "name": "crew" })).await;
-    node.create_user("ann", "", &["crew"]).await;
+    node.create_user("ann", "correct horse", &["crew"]).await;
     node.create_user("bob", "", &["reader"]).await;
-    let allow = add_rule(&node, true, json!({ "role": "crew" }), "write", "jobs.*").await;
+    add_rule(&node, true, json!({ "role": "crew" }), "write", "jobs.*").await;
     let deny = add_rule(&node, false, json!("everybody"), "write", "jobs.old").await;
-    let read = add_rule(&node, true, json!({ "user": "ann" }), "read", "jobs.old").await;
+    add_rule(&node, true, json!({ "user": "ann" }), "read", "jobs.old").await;
+    add_rule(&node, true, json!({ "user": "CN=root" }), "read", "jobs.old").await;
+    let by_crew = "true password: rule 1 allows it: allow role:crew write queue jobs.*";
     for (user, right, queue, expected) in [
-        ("ann", "write", "jobs.new", json!([true, "rule", allow])),
-        ("ann", "describe", "jobs.new", json!([true, "rule", allow])),
-        ("ann", "write", "jobs.old", json!([false, "rule", deny])),
-        ("ann", "describe", "jobs.old", json!([true, "rule", read])),
-        ("ann", "read", "jobs.new", json!([false, "no_grant", null])),
-        ("bob", "read", "jobs.new", json!([true, "role", "reader"])),
-        ("root", "write", "jobs.old", json!([true, "role", "administrator"])),
+        ("ann", "write", "jobs.new", by_crew),
+        ("ann", "describe", "jobs.new", by_crew),
+        ("ann", "write", "jobs.old", "false password: rule 2 denies it"),
+        ("ann", "describe", "jobs.old", "true password: rule 3 allows it"),
+        ("ann", "read", "jobs.new", "false password: nothing allows it"),
+        ("ann&login=certificate", "read", "jobs.old", "false certificate: the login is refused"),
+        ("ann&login=access-key", "read", "jobs.old", "false access-key: the login is refused"),
+        ("bob&login=token", "read", "jobs.new", "false token: the login is refused"),
+        ("bob", "read", "jobs.new", "true certificate: the built-in role reader"),
+        ("root", "write", "jobs.old", "true password: the built-in role administrator"),
+        ("root&login=certificate", "read", "jobs.new", "false certificate: nothing allows it; "),
+        ("CN%3Droot", "read", "jobs.old", "true certificate: rule 4 allows it"),
     ] {
-        assert_eq!(check(&node, user, right, queue).await, expected, "{user} {right} {queue}");
+        check(&node, user, right, queue, expected).await;
     }
     assert_eq!(node.names("/api/access/rules?user=ann", ROOT).await.len(), 3);
     let rules = node.names("/api/access/rules?user=bob", ROOT).await;
@@ -59,9 +67,9 @@ async fn a_check_names_the_deciding_rule_or_role() {
         let deleted = change(&node, "rule/delete", json!({ "number": deny })).await;
         assert_eq!(deleted["existed"], existed);
     }
-    assert_eq!(check(&node, "ann", "write", "jobs.old").await, json!([true, "rule", allow]));
+    check(&node, "ann", "write", "jobs.old", by_crew).await;
     change(&node, "user/alter", json!({ "name": "ann", "is_disabled": true })).await;
-    assert_eq!(check(&node, "ann", "write", "jobs.old").await, json!([false, "disabled", null]));
+    check(&node, "ann", "write", "jobs.old", "false password: the login is refused").await;
 }
 
 #[tokio::test]
@@ -75,6 +83,7 @@ async fn users_are_listed_with_kinds_of_credentials_but_no_secrets() {
         "name": "ann", "is_stored": true, "is_file_administrator": false, "roles": ["reader"],
         "is_disabled": false, "has_password": true, "access_keys": 1, "connections": 0,
         "limits": { "connections": 5, "requests_per_s": 0, "bytes_per_s": 0 }, "origin": "local",
+        "has_lost_password": false,
     });
     assert_eq!(view["rows"][0], expected);
     assert_eq!(node.names("/api/access/users?role=administrator", ROOT).await, ["root"]);

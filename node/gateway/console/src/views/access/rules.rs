@@ -1,8 +1,8 @@
 //! Rules, and the question whether they give a user a right.
 
 use kontiki_broker::access::{
-    Basis, Kind, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject, format_rule,
-    rule_warning,
+    Decision, Kind, LoginKind, Question, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject,
+    format_rule, rule_warning,
 };
 use kontiki_broker::{Error, Session};
 use kontiki_definitions::Owned;
@@ -93,20 +93,30 @@ pub(super) fn check(request: &ViewRequest<'_>) -> Result<String, Error> {
         kind: String,
         #[serde(default)]
         resource: String,
+        login: Option<String>,
+        /// The roles in a token, separated by commas.
+        #[serde(default)]
+        roles: String,
     }
-    let Params { user, right, kind, resource } = request.params()?;
+    let Params { user, right, kind, resource, login, roles } = request.params()?;
     let (right, kind) = (parse_right(&right)?, parse_kind(&kind)?);
-    let decision = request.session.explain_right(&user, right, kind, &resource)?;
-    let (basis, role, rule) = match &decision.basis {
-        Basis::Disabled => ("disabled", None, None),
-        Basis::Role(role) => ("role", Some(*role), None),
-        Basis::Rule(stored) => ("rule", None, Some(row(stored, request.session))),
-        Basis::Permission => ("permission", None, None),
-        Basis::NoGrant => ("no_grant", None, None),
+    let roles = roles.split(',').map(|role| role.trim().to_owned()).filter(|it| !it.is_empty());
+    let logins = [
+        ("password", LoginKind::Password),
+        ("access-key", LoginKind::AccessKey),
+        ("token", LoginKind::Token { roles: roles.collect() }),
+        ("certificate", LoginKind::Certificate),
+    ];
+    let parse_login = |name: String| {
+        let known = logins.iter().find(|(known, _)| *known == name).map(|it| it.1.clone());
+        let expected = "password, access-key, token or certificate";
+        known.ok_or_else(|| Error::invalid("login", quoted(&name), expected))
     };
-    json(&serde_json::json!({
-        "is_allowed": decision.is_allowed, "basis": basis, "role": role, "rule": rule,
-    }))
+    let login = login.map(parse_login).transpose()?;
+    let question = Question { user: &user, login, right, kind, name: &resource };
+    let Decision { is_allowed, login, reason } = request.session.check_permission(&question)?;
+    let login = logins.iter().find(|(_, known)| *known == login).map_or("token", |it| it.0);
+    json(&serde_json::json!({ "is_allowed": is_allowed, "login": login, "reason": reason }))
 }
 
 fn parse_right(name: &str) -> Result<Right, Error> {

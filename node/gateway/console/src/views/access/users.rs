@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_broker::Error;
 use kontiki_broker::access::{
-    ADMINISTRATOR, NewUser, Quota, QuotaChange, USERS_MAX, User, UserChange,
+    ADMINISTRATOR, NewUser, Password, Quota, QuotaChange, USERS_MAX, User, UserChange,
 };
 use kontiki_broker::connections::{ConnectionList, ConnectionQuery};
 use kontiki_definitions::Owned;
@@ -23,6 +23,8 @@ struct Row<'a> {
     roles: &'a [String],
     is_disabled: bool,
     has_password: bool,
+    /// Whether a restore or an import left the user with a password that nothing matches.
+    has_lost_password: bool,
     /// `local`, `external` or `unknown`; null for a name that is not stored.
     origin: Option<&'static str>,
     access_keys: usize,
@@ -47,12 +49,14 @@ impl<'a> Row<'a> {
             requests_per_s,
             bytes_per_s,
         };
+        let has_lost_password = user.password == Some(Password::placeholder());
         Self {
             name: &user.name,
             is_stored: true,
             roles: &user.roles,
             is_disabled: user.disabled,
-            has_password: user.password.is_some(),
+            has_password: user.password.is_some() && !has_lost_password,
+            has_lost_password,
             origin: user.origin.map(|origin| origin.name()),
             access_keys: user.keys.len(),
             limits: user.quota.map(limits),
@@ -63,7 +67,7 @@ impl<'a> Row<'a> {
     fn count_connections(&mut self, request: &ViewRequest<'_>, counts: &ConnectionList) {
         let session = request.session;
         let is_visible =
-            session.sees_all_connections() || session.client().principal().name() == self.name;
+            session.sees_all_connections() || session.client().user() == Some(self.name);
         self.connections = is_visible.then(|| counts.users.get(self.name).copied().unwrap_or(0));
     }
 }
@@ -185,6 +189,6 @@ pub(super) async fn alter_limits(request: &ViewRequest<'_>) -> Result<String, Er
 
 pub(super) async fn delete(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Named { name } = request.input()?;
-    request.session.delete_user(name).await?;
-    Ok(DONE.to_owned())
+    request.session.delete_user(name.clone()).await?;
+    json(&serde_json::json!({ "paused_feeds": request.session.paused_feeds_of(&name) }))
 }
