@@ -244,8 +244,11 @@ impl FeatureLevel {
     pub const SHARE_DEMAND: Self = Self(11);
     /// The feature level from which an abandoned receive leaves its leases to its retry.
     pub const REACQUIRED_LEASES: Self = Self(11);
+    /// A restored user whose backup omits the password gets one that nothing matches, so that no
+    /// certificate reaches the user.
+    pub const LOST_PASSWORDS: Self = Self(12);
     /// The newest level that this release supports.
-    pub const NEWEST: Self = Self(11);
+    pub const NEWEST: Self = Self(12);
 
     /// The advice in every message about a level that is too low.
     pub const RAISE_ADVICE: &str =

@@ -10,8 +10,8 @@ use crate::entropy::derive_seed;
 use crate::faults::Scenario;
 use crate::workload::{Topics, Workload};
 
-/// The levels at which the releases create clusters: e62d41a, 2a7ad36, df33928, 0.1.0 and 0.2.0.
-const RELEASED: [u32; 5] = [2, 7, 8, 9, 10];
+/// The levels at which the releases create clusters: e62d41a, 2a7ad36, df33928, and 0.1.0 to 0.3.0.
+const RELEASED: [u32; 6] = [2, 7, 8, 9, 10, 11];
 /// The share of seeds that start at a released level.
 const UPGRADED_SHARE: f64 = 0.65;
 
