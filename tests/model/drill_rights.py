@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import zlib
 from collections.abc import Sequence
 from typing import Any
 
@@ -104,7 +105,9 @@ def add_rule(
 
 def permit(site: Site, user: str, pattern: str = ".*") -> None:
     value = f'{{"configure": "", "write": "", "read": "{pattern}"}}'
-    text = '[[parameter]]\nkind = "vhost"\nvhost = "shop"\nvalue = "{}"\n'
+    site.command("apply", "-", data='[[parameter]]\nkind = "vhost"\nvhost = "shop"\nvalue = "{}"')
+    # Each permission has its own owner, whose file would otherwise withdraw the others.
+    text = f'owner = "{zlib.crc32(user.encode())}"\n'
     text += f'[[parameter]]\nkind = "permission"\nvhost = "shop"\nname = "{user}"\n'
     site.command("apply", "-", data=f"{text}value = '{value}'\n")
 
