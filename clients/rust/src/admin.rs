@@ -100,12 +100,16 @@ calls! {
         -> RebalancePartitionsResponse;
     /// Like [`Admin::list_users`], and reports each user's origin.
     access_client Always list_users(ListUsersRequest) -> ListUsersResponse;
+    /// Like [`Admin::delete_user`], and names the user's feeds, which are now paused.
+    access_client IfNoEffect delete_user(DeleteUserRequest) -> DeleteUserResponse;
     /// Declares a user local or external.
     access_client Always set_user_origin(SetUserOriginRequest) -> SetUserOriginResponse;
     /// Like [`Admin::add_rule`], with all permissions and resource types.
     access_client Always add_rule(AddRuleRequest) -> AddRuleResponse;
     /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.
     access_client Always list_rules(ListRulesRequest) -> ListRulesResponse;
+    /// Returns whether a login has a permission on a resource, and why.
+    access_client Always check_permission(CheckPermissionRequest) -> CheckPermissionResponse;
     /// Like [`Admin::describe_topic`], and reports each partition's last stable offset.
     topics_client Always describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
     /// Like [`Admin::list_offsets`], with an isolation level and queries for the last records.

@@ -2,8 +2,8 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::access::{
-    Kind, NewUser, Quota, QuotaChange, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject,
-    User, UserChange, rule_warning,
+    Kind, LoginKind, NewUser, Question, Quota, QuotaChange, ResourceNames, Right, Rights, Rule,
+    RuleRow, RuleSubject, User, UserChange, rule_warning,
 };
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::access_server::Access;
@@ -30,6 +30,7 @@ calls! {
         timed self::add_rule(AddRuleRequest) -> AddRuleResponse;
         timed self::delete_rule(DeleteRuleRequest) -> DeleteRuleResponse;
         timed self::list_rules(ListRulesRequest) -> ListRulesResponse;
+        timed self::check_permission(CheckPermissionRequest) -> CheckPermissionResponse;
     }
 }
 
@@ -85,8 +86,8 @@ async fn delete_user(
     service: &Service,
     request: v1::DeleteUserRequest,
 ) -> Result<v1::DeleteUserResponse, Error> {
-    service.session.delete_user(request.name).await?;
-    Ok(v1::DeleteUserResponse {})
+    service.session.delete_user(request.name.clone()).await?;
+    Ok(v1::DeleteUserResponse { paused_feeds: service.session.paused_feeds_of(&request.name) })
 }
 
 async fn list_users(
@@ -169,6 +170,36 @@ async fn list_rules(
     Ok(v1::ListRulesResponse { rules })
 }
 
+async fn check_permission(
+    service: &Service,
+    request: v1::CheckPermissionRequest,
+) -> Result<v1::CheckPermissionResponse, Error> {
+    let right = RIGHTS.iter().find(|(wire, _)| *wire == request.right()).map(|it| it.1);
+    let right = right.ok_or_else(|| Error::invalid("right", request.right, "one permission"))?;
+    let kind = KINDS.iter().find(|(wire, _)| *wire == request.kind()).map(|it| it.1);
+    let kind = kind.ok_or_else(|| Error::invalid("kind", request.kind, "one resource kind"))?;
+    let logins = [
+        (v1::LoginKind::Password, LoginKind::Password),
+        (v1::LoginKind::AccessKey, LoginKind::AccessKey),
+        (v1::LoginKind::Token, LoginKind::Token { roles: request.token_roles.clone() }),
+        (v1::LoginKind::Certificate, LoginKind::Certificate),
+    ];
+    let login = logins.iter().find(|(wire, _)| *wire == request.login()).map(|it| it.1.clone());
+    if login.is_none() && request.login != 0 {
+        return Err(Error::invalid("login", request.login, "a known kind of login"));
+    }
+    if !request.token_roles.is_empty() && request.login() != v1::LoginKind::Token {
+        return Err(Error::invalid("token_roles", "set", "none, unless the login is a token"));
+    }
+    let question = Question { user: &request.user, login, right, kind, name: &request.name };
+    let decision = service.session.check_permission(&question)?;
+    let mut response = v1::CheckPermissionResponse::default();
+    let used = logins.iter().find(|(_, login)| *login == decision.login);
+    response.login = used.map_or(0, |(wire, _)| (*wire).into());
+    (response.allowed, response.reason) = (decision.is_allowed, decision.reason);
+    Ok(response)
+}
+
 fn quota_from_wire(quota: v1::Quota) -> Quota {
     let v1::Quota { connections, requests_per_s, bytes_per_s } = quota;
     Quota { connections, requests_per_s, bytes_per_s }
@@ -184,7 +215,7 @@ fn user_to_wire(user: &User) -> v1::UserDescription {
     v1::UserDescription {
         name: user.name.clone(),
         roles: user.roles.clone(),
-        has_password: user.password.is_some(),
+        has_password: user.has_password(),
         access_keys: user.keys.iter().map(key).collect(),
         disabled: user.disabled,
         quota: user.quota.map(|quota| v1::Quota {

@@ -35,7 +35,7 @@ class _UserOriginEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._Enu
     """The user may have lost a password in a restore. From feature level 11, it counts as local."""
 
 class UserOrigin(_UserOrigin, metaclass=_UserOriginEnumTypeWrapper):
-    """Determines whether a token with a user's name gets the user's roles and virtual host permissions."""
+    """Determines whether a token with a user's name gets the user's rights."""
 
 USER_ORIGIN_UNSPECIFIED: UserOrigin.ValueType  # 0
 """The node runs an older release."""
@@ -172,6 +172,32 @@ RESOURCE_KIND_TRANSACTION: ResourceKind.ValueType  # 8
 RESOURCE_KIND_SUBJECT: ResourceKind.ValueType  # 9
 """A subject of the schema registry. Requires feature level 8."""
 global___ResourceKind = ResourceKind
+
+class _LoginKind:
+    ValueType = typing.NewType("ValueType", builtins.int)
+    V: typing_extensions.TypeAlias = ValueType
+
+class _LoginKindEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_LoginKind.ValueType], builtins.type):
+    DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
+    LOGIN_KIND_UNSPECIFIED: _LoginKind.ValueType  # 0
+    """The user's password or access key, or else a token or certificate that reaches the user."""
+    LOGIN_KIND_PASSWORD: _LoginKind.ValueType  # 1
+    """The password of a user, or of an administrator in the node's file."""
+    LOGIN_KIND_ACCESS_KEY: _LoginKind.ValueType  # 2
+    LOGIN_KIND_TOKEN: _LoginKind.ValueType  # 3
+    LOGIN_KIND_CERTIFICATE: _LoginKind.ValueType  # 4
+
+class LoginKind(_LoginKind, metaclass=_LoginKindEnumTypeWrapper):
+    """The type of credential with which a client logs in."""
+
+LOGIN_KIND_UNSPECIFIED: LoginKind.ValueType  # 0
+"""The user's password or access key, or else a token or certificate that reaches the user."""
+LOGIN_KIND_PASSWORD: LoginKind.ValueType  # 1
+"""The password of a user, or of an administrator in the node's file."""
+LOGIN_KIND_ACCESS_KEY: LoginKind.ValueType  # 2
+LOGIN_KIND_TOKEN: LoginKind.ValueType  # 3
+LOGIN_KIND_CERTIFICATE: LoginKind.ValueType  # 4
+global___LoginKind = LoginKind
 
 @typing.final
 class WhoAmIRequest(google.protobuf.message.Message):
@@ -432,9 +458,19 @@ global___DeleteUserRequest = DeleteUserRequest
 class DeleteUserResponse(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 
+    PAUSED_FEEDS_FIELD_NUMBER: builtins.int
+    @property
+    def paused_feeds(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """The user's feeds, which are now paused until they get another owner. Only those that the client
+        may describe. Older nodes omit it.
+        """
+
     def __init__(
         self,
+        *,
+        paused_feeds: collections.abc.Iterable[builtins.str] | None = ...,
     ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["paused_feeds", b"paused_feeds"]) -> None: ...
 
 global___DeleteUserResponse = DeleteUserResponse
 
@@ -846,3 +882,65 @@ class ListRulesResponse(google.protobuf.message.Message):
     def ClearField(self, field_name: typing.Literal["rules", b"rules"]) -> None: ...
 
 global___ListRulesResponse = ListRulesResponse
+
+@typing.final
+class CheckPermissionRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    USER_FIELD_NUMBER: builtins.int
+    LOGIN_FIELD_NUMBER: builtins.int
+    TOKEN_ROLES_FIELD_NUMBER: builtins.int
+    RIGHT_FIELD_NUMBER: builtins.int
+    KIND_FIELD_NUMBER: builtins.int
+    NAME_FIELD_NUMBER: builtins.int
+    user: builtins.str
+    """The name of the user, or that in the token or certificate."""
+    login: global___LoginKind.ValueType
+    right: global___Right.ValueType
+    """Any permission except RIGHT_ALL."""
+    kind: global___ResourceKind.ValueType
+    name: builtins.str
+    """Resource name, such as `vhost:shop:orders` in a virtual host. Ignored for the cluster and
+    access.
+    """
+    @property
+    def token_roles(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
+        """The roles in the token, with their issuer's prefix. They require LOGIN_KIND_TOKEN."""
+
+    def __init__(
+        self,
+        *,
+        user: builtins.str = ...,
+        login: global___LoginKind.ValueType = ...,
+        token_roles: collections.abc.Iterable[builtins.str] | None = ...,
+        right: global___Right.ValueType = ...,
+        kind: global___ResourceKind.ValueType = ...,
+        name: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["kind", b"kind", "login", b"login", "name", b"name", "right", b"right", "token_roles", b"token_roles", "user", b"user"]) -> None: ...
+
+global___CheckPermissionRequest = CheckPermissionRequest
+
+@typing.final
+class CheckPermissionResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    ALLOWED_FIELD_NUMBER: builtins.int
+    LOGIN_FIELD_NUMBER: builtins.int
+    REASON_FIELD_NUMBER: builtins.int
+    allowed: builtins.bool
+    """False also if the login itself would be refused."""
+    login: global___LoginKind.ValueType
+    """The kind of login that the answer is for."""
+    reason: builtins.str
+    """The reason, for people. Its wording may change."""
+    def __init__(
+        self,
+        *,
+        allowed: builtins.bool = ...,
+        login: global___LoginKind.ValueType = ...,
+        reason: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["allowed", b"allowed", "login", b"login", "reason", b"reason"]) -> None: ...
+
+global___CheckPermissionResponse = CheckPermissionResponse

@@ -96,6 +96,11 @@ class AccessStub(object):
                 request_serializer=kontiki_dot_v1_dot_access__pb2.ListRulesRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_access__pb2.ListRulesResponse.FromString,
                 )
+        self.CheckPermission = channel.unary_unary(
+                '/kontiki.v1.Access/CheckPermission',
+                request_serializer=kontiki_dot_v1_dot_access__pb2.CheckPermissionRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_access__pb2.CheckPermissionResponse.FromString,
+                )
 
 
 class AccessServicer(object):
@@ -143,7 +148,7 @@ class AccessServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DeleteUser(self, request, context):
-        """Deletes a user. Rules that refer to the user are kept.
+        """Deletes a user, and the rules, ACLs and permissions that allow it something. Denials are kept.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -201,6 +206,13 @@ class AccessServicer(object):
 
     def ListRules(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CheckPermission(self, request, context):
+        """Returns whether the node that serves the call would allow a client a permission, and why.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -282,6 +294,11 @@ def add_AccessServicer_to_server(servicer, server):
                     servicer.ListRules,
                     request_deserializer=kontiki_dot_v1_dot_access__pb2.ListRulesRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_access__pb2.ListRulesResponse.SerializeToString,
+            ),
+            'CheckPermission': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckPermission,
+                    request_deserializer=kontiki_dot_v1_dot_access__pb2.CheckPermissionRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_access__pb2.CheckPermissionResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -552,5 +569,22 @@ class Access(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Access/ListRules',
             kontiki_dot_v1_dot_access__pb2.ListRulesRequest.SerializeToString,
             kontiki_dot_v1_dot_access__pb2.ListRulesResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def CheckPermission(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Access/CheckPermission',
+            kontiki_dot_v1_dot_access__pb2.CheckPermissionRequest.SerializeToString,
+            kontiki_dot_v1_dot_access__pb2.CheckPermissionResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

@@ -61,7 +61,7 @@ class AccessStub:
         kontiki.v1.access_pb2.DeleteUserRequest,
         kontiki.v1.access_pb2.DeleteUserResponse,
     ]
-    """Deletes a user. Rules that refer to the user are kept."""
+    """Deletes a user, and the rules, ACLs and permissions that allow it something. Denials are kept."""
 
     ListUsers: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.access_pb2.ListUsersRequest,
@@ -110,6 +110,12 @@ class AccessStub:
         kontiki.v1.access_pb2.ListRulesResponse,
     ]
 
+    CheckPermission: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.access_pb2.CheckPermissionRequest,
+        kontiki.v1.access_pb2.CheckPermissionResponse,
+    ]
+    """Returns whether the node that serves the call would allow a client a permission, and why."""
+
 class AccessAsyncStub:
     """Manages users, roles and access rules. Rules are enforced on nodes with `access.enabled`, which
     deny everything that no rule allows.
@@ -153,7 +159,7 @@ class AccessAsyncStub:
         kontiki.v1.access_pb2.DeleteUserRequest,
         kontiki.v1.access_pb2.DeleteUserResponse,
     ]
-    """Deletes a user. Rules that refer to the user are kept."""
+    """Deletes a user, and the rules, ACLs and permissions that allow it something. Denials are kept."""
 
     ListUsers: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.access_pb2.ListUsersRequest,
@@ -201,6 +207,12 @@ class AccessAsyncStub:
         kontiki.v1.access_pb2.ListRulesRequest,
         kontiki.v1.access_pb2.ListRulesResponse,
     ]
+
+    CheckPermission: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.access_pb2.CheckPermissionRequest,
+        kontiki.v1.access_pb2.CheckPermissionResponse,
+    ]
+    """Returns whether the node that serves the call would allow a client a permission, and why."""
 
 class AccessServicer(metaclass=abc.ABCMeta):
     """Manages users, roles and access rules. Rules are enforced on nodes with `access.enabled`, which
@@ -257,7 +269,7 @@ class AccessServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.access_pb2.DeleteUserRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.access_pb2.DeleteUserResponse, collections.abc.Awaitable[kontiki.v1.access_pb2.DeleteUserResponse]]:
-        """Deletes a user. Rules that refer to the user are kept."""
+        """Deletes a user, and the rules, ACLs and permissions that allow it something. Denials are kept."""
 
     @abc.abstractmethod
     def ListUsers(
@@ -323,5 +335,13 @@ class AccessServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.access_pb2.ListRulesRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.access_pb2.ListRulesResponse, collections.abc.Awaitable[kontiki.v1.access_pb2.ListRulesResponse]]: ...
+
+    @abc.abstractmethod
+    def CheckPermission(
+        self,
+        request: kontiki.v1.access_pb2.CheckPermissionRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.access_pb2.CheckPermissionResponse, collections.abc.Awaitable[kontiki.v1.access_pb2.CheckPermissionResponse]]:
+        """Returns whether the node that serves the call would allow a client a permission, and why."""
 
 def add_AccessServicer_to_server(servicer: AccessServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

@@ -18,6 +18,12 @@ pub enum RuleCommand {
     Allow(RuleArgs),
     /// Add a rule that denies access; deny rules take precedence over allow rules
     Deny(RuleArgs),
+    /// Check whether a login has a permission, and say why; a denial exits with status 4
+    ///
+    /// The node decides as it would for such a client.
+    ///
+    /// Example: kontiki rule check ann write queue jobs --login token --role crew
+    Check(CheckArgs),
     /// List rules and their ids
     List,
     /// Delete a rule
@@ -43,6 +49,29 @@ pub struct RuleArgs {
     /// Resource name, or a prefix followed by *, such as 'orders.*'
     #[arg(default_value = "*")]
     name: String,
+}
+
+/// Arguments of `rule check`.
+#[derive(Debug, Args)]
+pub struct CheckArgs {
+    /// User name, or the name in the token or certificate
+    #[arg(value_name = "USER")]
+    principal: String,
+    /// Permission, except `all`
+    #[arg(value_enum)]
+    right: Right,
+    /// Resource type, except `any`
+    #[arg(value_enum)]
+    kind: Kind,
+    /// Resource name, except for `cluster` and `access`; the queue `orders` of the virtual host
+    /// `shop` is vhost:shop:orders
+    name: Option<String>,
+    /// Kind of login [default: the user's own credential, or a token with --role]
+    #[arg(long, value_enum)]
+    login: Option<Login>,
+    /// Role in the token (repeatable)
+    #[arg(long = "role", value_name = "ROLE")]
+    roles: Vec<String>,
 }
 
 /// The user or role that a rule applies to. `None` means all users.
@@ -114,6 +143,13 @@ wire! {
     }
 }
 
+wire! {
+    /// A kind of login.
+    Login as LoginKind {
+        Password Password, AccessKey AccessKey, Token Token, Certificate Certificate,
+    }
+}
+
 pub(in crate::commands) async fn run(
     command: RuleCommand,
     globals: &Globals,
@@ -123,6 +159,7 @@ pub(in crate::commands) async fn run(
     match command {
         RuleCommand::Allow(args) => add(&admin, args, false, json).await,
         RuleCommand::Deny(args) => add(&admin, args, true, json).await,
+        RuleCommand::Check(args) => check(&admin, args, json).await,
         RuleCommand::List => list(&admin, json).await,
         RuleCommand::Delete { number } => {
             admin.delete_rule(v1::DeleteRuleRequest { rule_id: number }).await?;
@@ -141,6 +178,32 @@ async fn add(admin: &Admin, args: RuleArgs, deny: bool, json: bool) -> Result<()
     }
     let (number, verb) = (added.rule_id, if added.existed { "Kept existing" } else { "Created" });
     print_result(json, &format!("{verb} rule {number}: {text}"), || json!({ "rule": number }))
+}
+
+async fn check(admin: &Admin, args: CheckArgs, json: bool) -> Result<(), CommandError> {
+    let CheckArgs { principal, right, kind, name, login, roles } = args;
+    if right == Right::All || kind == Kind::Any {
+        return Err(CommandError::usage("name one permission and one type, not `all` or `any`"));
+    }
+    if name.is_none() && !matches!(kind, Kind::Cluster | Kind::Access) {
+        return Err(CommandError::usage("the resource's name is missing"));
+    }
+    let login = login.or((!roles.is_empty()).then_some(Login::Token));
+    let mut request = v1::CheckPermissionRequest::default();
+    (request.user, request.token_roles) = (principal, roles);
+    (request.right, request.kind) = (right.wire().into(), kind.wire().into());
+    request.login = login.map_or(0, |login| login.wire().into());
+    request.name = name.unwrap_or_default();
+    let answer = admin.latest().check_permission(request).await?;
+    let (login, reason) = (Login::shown(answer.login()), &answer.reason);
+    let text =
+        format!("{} ({login} login): {reason}", if answer.allowed { "Allowed" } else { "Denied" });
+    print_result(
+        json,
+        &text,
+        || json!({ "allowed": answer.allowed, "login": login, "reason": reason }),
+    )?;
+    if answer.allowed { Ok(()) } else { Err(CommandError::conflict("the permission is denied")) }
 }
 
 fn rule(args: RuleArgs, deny: bool) -> v1::Rule {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_broker::Error;
 use kontiki_broker::access::{
-    ADMINISTRATOR, NewUser, Password, Quota, QuotaChange, USERS_MAX, User, UserChange,
+    ADMINISTRATOR, NewUser, Quota, QuotaChange, USERS_MAX, User, UserChange,
 };
 use kontiki_broker::connections::{ConnectionList, ConnectionQuery};
 use kontiki_definitions::Owned;
@@ -49,14 +49,13 @@ impl<'a> Row<'a> {
             requests_per_s,
             bytes_per_s,
         };
-        let has_lost_password = user.password == Some(Password::placeholder());
         Self {
             name: &user.name,
             is_stored: true,
             roles: &user.roles,
             is_disabled: user.disabled,
-            has_password: user.password.is_some() && !has_lost_password,
-            has_lost_password,
+            has_password: user.has_password(),
+            has_lost_password: user.password.is_some() && !user.has_password(),
             origin: user.origin.map(|origin| origin.name()),
             access_keys: user.keys.len(),
             limits: user.quota.map(limits),
