@@ -133,7 +133,8 @@ impl Authenticator {
             return (has_default_exchange, reason.to_owned());
         }
         let is_allowed = client.allowed(right, kind, name);
-        if !is_allowed && has_default_exchange && matches!(kind, Kind::Queue | Kind::Topic) {
+        let is_routed = matches!(kind, Kind::Queue | Kind::Topic) && has_default_exchange;
+        if !is_allowed && is_routed && !client.is_denied(right, kind, name) {
             let reason = "a permission on `amq.default` allows publishing to it through the \
                           default exchange, as in RabbitMQ; other ways to write to it are denied";
             return (true, reason.to_owned());
@@ -151,6 +152,9 @@ impl Authenticator {
 
     fn denial(&self, client: &Client, question: &Question<'_>) -> String {
         let Question { right, kind, name, .. } = *question;
+        if client.is_denied_by_policy(right, kind, name) {
+            return "a statement in its SQS or SNS policy denies it".to_owned();
+        }
         let (inheritance, owner) = (self.inheritance(), client.user().unwrap_or_default());
         for row in client.rules() {
             if grants_of(&row).is_denied(right, kind, name) {
