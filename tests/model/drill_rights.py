@@ -68,7 +68,10 @@ FIRST_TABLE: Table = {
     Login("key", "payroll"): CREW | {"browse-hosted"},
     Login("key", "robot"): EVERYTHING - {"browse-hosted", "administer"},
     Login("certificate", "device"): READER,
-    Login("certificate", "payroll"): CREW | {"browse-hosted"},
+    # A certificate reaches neither a user with a password nor an administrator.
+    Login("certificate", "payroll"): NOBODY,
+    Login("certificate", "ops"): NOBODY,
+    Login("certificate", "ann"): NOBODY,
     # These users are made for tokens.
     Login("token", "ann"): EVERYTHING,
     Login("token", "bob"): CREW | {"browse-hosted"},
@@ -82,7 +85,7 @@ FIRST_TABLE: Table = {
     Login("token", LINK): EVERYBODY,
     # These have no user.
     Login("token", "guest", ("crew",)): CREW,
-    Login("token", "guest", "crew external"): CREW - {"browse-secret"},
+    Login("token", "guest", "crew external"): EVERYBODY,
     Login("token", f"{PODS}:guest", ("shop", "administrator")): EVERYBODY | {"send-open"},
 }
 NUMBERS = itertools.count()

@@ -228,7 +228,8 @@ async fn users_roles_and_rules_are_restored_without_secrets() {
         let same_number = old_rules.iter().find(|row| row.number == ours.number);
         assert!(same_number.is_none_or(|row| row.rule == ours.rule), "{ours:?}");
     }
-    let ann = access::User { password: None, keys: Vec::new(), ..(*users(&old)[0]).clone() };
+    let password = Some(kontiki_state::catalog::access::Password::placeholder());
+    let ann = access::User { password, keys: Vec::new(), ..(*users(&old)[0]).clone() };
     assert_eq!(users(&new), [Arc::new(ann), bob]);
     assert_eq!(new.session.list_roles(), old.session.list_roles());
     let later = rule(RuleSubject::Role("crew".to_owned()), access::Kind::Topic);
@@ -265,6 +266,41 @@ async fn a_restored_user_stays_local_below_the_level_that_stores_it() {
         new.broker.overview().problems.iter().any(|it| it.kind.name() == "users_in_doubt")
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_gives_no_certificate_the_rights_of_a_password() {
+    use kontiki_state::catalog::{FeatureLevel, FeatureRange};
+    let start = async |newest| {
+        let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
+        let node = node_of_release(features, crate::testing::Disk::new(), Options::default()).await;
+        eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
+        node
+    };
+    let logs_in = |node: &TestNode| {
+        let auth = authenticator(node);
+        ["device", "ops"].map(|name| auth.authenticate_certificate(name, None).is_ok())
+    };
+    let (earlier, marked) = (FeatureLevel::LOCAL_USERS, FeatureLevel::LOST_PASSWORDS);
+    for (from, to) in [(marked, marked), (earlier, marked), (earlier, earlier)] {
+        let (old, new) = (start(from).await, start(to).await);
+        old.session.create_user(user("ops", "reader")).await.unwrap();
+        let device = NewUser { password: String::new(), ..user("device", "reader") };
+        old.session.create_user(device).await.unwrap();
+        old.session.set_user_origin("device".into(), kontiki_access::Origin::Local).await.unwrap();
+        assert_eq!(logs_in(&old), [true, false]);
+        back_up(&old.session).await.restore(&new.session).await;
+        assert_eq!(logs_in(&new), [from == marked, false], "from {from} to {to}");
+        if to == marked {
+            new.session
+                .set_user_origin("device".into(), kontiki_access::Origin::Local)
+                .await
+                .unwrap();
+            let again = node().await;
+            back_up(&new.session).await.restore(&again.session).await;
+            assert_eq!(logs_in(&again), [true, false], "from {from}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

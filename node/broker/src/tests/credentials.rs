@@ -108,9 +108,12 @@ async fn begin_receive(session: Session) -> JoinHandle<Result<Vec<Message>, Erro
 async fn an_expiring_credential_creates_no_permanent_one_for_its_user() {
     let node = Fixture::new("administrator").await;
     node.operator.delete_user("ann".to_owned()).await.unwrap();
-    node.operator.create_user(user("ann", "", "administrator")).await.unwrap();
+    for name in ["ann", "CN=ann"] {
+        node.operator.create_user(user(name, "", "administrator")).await.unwrap();
+    }
     for credentials in [TOKEN, Credentials::Certificate("ann")] {
         let ann = node.log_in(credentials).await;
+        assert!(ann.client().may_do_everything());
         let hash = kontiki_access::rabbitmq_hash(OTHER_PASSWORD);
         for denied in [
             ann.alter_user(set_password("ann", OTHER_PASSWORD)).await,
@@ -258,8 +261,11 @@ async fn locking_a_user_ends_a_waiting_fetch_and_request() {
 async fn a_cluster_user_of_the_same_name_does_not_affect_a_file_administrator() {
     let node = Fixture::new("reader").await;
     let quota = Some(Quota { connections: 1, requests_per_s: 1, bytes_per_s: 0 });
+    node.write("administrators", "").await;
     node.operator.create_user(NewUser { quota, ..user("root", "", "reader") }).await.unwrap();
-    let cluster_user = node.log_in(Credentials::Certificate("root")).await;
+    node.write("administrators", &format!("root:{PASSWORD}")).await;
+    let (name, password) = &node.operator.create_access_key("root".to_owned()).await.unwrap();
+    let cluster_user = node.log_in(Credentials::Password { name, password }).await;
     let _occupied = cluster_user.client().usage().unwrap().connect().unwrap();
     let before = node.log_in(ROOT).await;
     node.alter(lock("root")).await;

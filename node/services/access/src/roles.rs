@@ -120,7 +120,7 @@ fn certificate_roles(
     let own_name = certificate_user(name);
     let own = enabled_user(access, &own_name)?;
     let create = format!("`kontiki user create {own_name:?} --no-password`");
-    if own.is_some_and(|own| own.password.is_some()) {
+    if own.is_some_and(User::has_password) {
         return Err(format!(
             "a certificate cannot log in as user {own_name:?}, who has a password: delete that \
              user, and run {create}"

@@ -5,9 +5,9 @@ use kontiki_storage::Error;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::key::{self, Space};
 
-use super::access::User;
+use super::access::{Password, User};
 use super::rows::VERSION;
-use super::{Catalog, Cluster};
+use super::{Catalog, Cluster, FeatureLevel};
 use crate::codec;
 
 /// Whether a catalog row can grant permissions or change quotas. `stripped` is the row's key
@@ -27,7 +27,8 @@ pub fn is_access_row(stripped: &[u8]) -> bool {
 }
 
 /// Prepares a catalog row of `cluster` for a backup. A user gets its origin, and loses its password
-/// and access keys unless `keeps_secrets` is set.
+/// and access keys unless `keeps_secrets` is set. From [`FeatureLevel::LOST_PASSWORDS`], the
+/// placeholder shows that it had a password.
 ///
 /// # Errors
 /// The user row is corrupt.
@@ -38,8 +39,12 @@ pub fn export_row(
     keeps_secrets: bool,
 ) -> Result<(), Error> {
     if let Some(user) = user_of(stripped, value)? {
+        let is_marked =
+            user.password.is_some() && cluster.feature_level >= FeatureLevel::LOST_PASSWORDS;
         let user = user.with_origin(cluster);
-        *value = codec::encode(VERSION, &if keeps_secrets { user } else { without_secrets(user) });
+        let mut user = if keeps_secrets { user } else { without_secrets(user) };
+        user.password = user.password.or(is_marked.then(Password::placeholder));
+        *value = codec::encode(VERSION, &user);
     }
     Ok(())
 }
@@ -64,8 +69,8 @@ impl Catalog {
     }
 }
 
-pub(super) fn has_secret(user: &User) -> bool {
-    user.password.is_some() || !user.keys.is_empty()
+fn has_secret(user: &User) -> bool {
+    user.has_password() || !user.keys.is_empty()
 }
 
 pub(super) fn without_secrets(user: User) -> User {

@@ -11,7 +11,7 @@ use minicbor::{Decode, Encode};
 use super::access::{Password, User, can_have_password};
 use super::{Catalog, Cluster, FeatureLevel};
 
-/// Determines whether a token with a user's name gets that user's roles and permissions.
+/// Determines whether a token with a user's name gets that user's roles, rules and permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Origin {
@@ -39,8 +39,8 @@ impl Origin {
 }
 
 impl Password {
-    /// Returns a password that nothing matches. Below [`FeatureLevel::LOCAL_USERS`], it marks a
-    /// restored user as local, also for older releases.
+    /// Returns a password that nothing matches. It stands for one that a backup or an export has
+    /// omitted, and keeps tokens and certificates from reaching the user.
     #[must_use]
     pub fn placeholder() -> Self {
         Self { separate: true, ..Self::default() }
@@ -52,6 +52,12 @@ impl User {
     #[must_use]
     pub fn is_local(&self) -> bool {
         self.password.is_some() || self.origin.is_some_and(|it| it != Origin::External)
+    }
+
+    /// Whether the user has a password other than the [placeholder](Password::placeholder).
+    #[must_use]
+    pub fn has_password(&self) -> bool {
+        self.password.as_ref().is_some_and(|it| *it != Password::placeholder())
     }
 
     /// Returns this user of `cluster` with an origin, and without a placeholder password.

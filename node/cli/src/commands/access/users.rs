@@ -75,8 +75,8 @@ pub struct QuotaArgs {
 /// Arguments of `user create`.
 #[derive(Debug, Args)]
 pub struct CreateArgs {
-    /// User name; must match the common name of a client certificate or the user named in a token,
-    /// if the user authenticates with one
+    /// User name. For a token, use the name in it; for a client certificate, CN= and its common
+    /// name
     name: String,
     /// Role to assign: administrator, writer, reader, or a custom role (repeatable)
     #[arg(long = "role", value_name = "ROLE")]
@@ -108,7 +108,7 @@ pub struct AlterArgs {
     /// Enable a disabled user
     #[arg(long)]
     enable: bool,
-    /// Withhold the user's roles and virtual host permissions from tokens with its name. Setting a
+    /// Withhold the user's roles, rules and permissions from tokens with its name. Setting a
     /// password does the same
     #[arg(long, conflicts_with = "external")]
     local: bool,

@@ -95,7 +95,7 @@ impl Authenticator {
     pub fn keyless_issuers(&self) -> Vec<String> {
         let keyless = self.0.issuers.all().iter().filter(|it| self.is_enabled() && it.lacks_keys());
         let urls = keyless.filter_map(|issuer| issuer.verifier.issuer.as_deref());
-        urls.map(|url| kontiki_text::mask_url(url).to_string()).collect()
+        urls.map(kontiki_text::mask_url).collect()
     }
 
     /// Describes each issuer whose keys the last attempt failed to fetch.

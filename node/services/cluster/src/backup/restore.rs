@@ -174,7 +174,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Keeps tokens from getting the roles of restored users while no origin can be stored.
+    /// Keeps tokens and certificates from reaching restored users, at a feature level at which the
+    /// restore does not.
     async fn mark_as_local(&self, users: Vec<String>) -> Result<(), Error> {
         if !self.node.supports(FeatureLevel::SQS_AMQP) {
             // No users are restored.

@@ -3,9 +3,9 @@
 use kontiki_storage::batch::WriteBatch;
 
 use crate::catalog::access::{
-    ADMINISTRATOR, Access, AccessKey, KEYS_MAX, Kind, PRINCIPAL_BYTES_MAX, ROLES, ROLES_MAX,
-    RULES_MAX, ResourceNames, Role, Rule, RuleRow, RuleSubject, USERS_MAX, User, can_have_password,
-    is_user_pattern, resource_name_bytes_max,
+    ADMINISTRATOR, Access, AccessKey, KEYS_MAX, Kind, PRINCIPAL_BYTES_MAX, Password, ROLES,
+    ROLES_MAX, RULES_MAX, ResourceNames, Role, Rule, RuleRow, RuleSubject, USERS_MAX, User,
+    can_have_password, is_user_pattern, resource_name_bytes_max,
 };
 use crate::catalog::command::{AlterUser, CreateUser};
 use crate::catalog::{Catalog, FeatureLevel, Origin, Reply};
@@ -67,6 +67,9 @@ pub(super) fn alter_user(
     }
     if let Some(origin) = alter.origin {
         require_level(catalog, FeatureLevel::LOCAL_USERS)?;
+        if catalog.require_cluster()?.feature_level >= FeatureLevel::LOST_PASSWORDS {
+            user.password.take_if(|it| *it == Password::placeholder());
+        }
         if origin != Origin::Local && user.password.is_some() {
             let expected = "a user without a password: one with a password is always local";
             return Err(Rejection::invalid("user", &alter.name, expected));

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::key::{self, Space};
 
-use crate::catalog::access::{Role, RuleRow, User, can_have_password};
-use crate::catalog::backup::{has_secret, without_secrets};
+use crate::catalog::access::{Password, Role, RuleRow, RuleSubject, User, can_have_password};
+use crate::catalog::backup::without_secrets;
 use crate::catalog::client_quota::ClientQuota;
 use crate::catalog::restoring::decode;
-use crate::catalog::{Catalog, Cluster, Component, Origin, Parameter};
+use crate::catalog::{Catalog, Cluster, Component, FeatureLevel, Origin, Parameter};
 use crate::rejection::Rejection;
 use crate::restore::RestoredRow;
 
@@ -18,6 +18,8 @@ use crate::restore::RestoredRow;
 pub(super) struct AccessRows {
     /// Each has an origin.
     users: Vec<User>,
+    /// The names of the users that have, or may have had, a password.
+    with_password: BTreeSet<String>,
     /// The names that have virtual host permissions.
     permitted: BTreeSet<String>,
     roles: Vec<Role>,
@@ -55,13 +57,21 @@ impl AccessRows {
                 access.client_quotas.push(decode("client quota", &row.value)?);
             }
         }
+        let marks_passwords =
+            cluster.as_ref().is_some_and(|it| it.feature_level >= FeatureLevel::LOST_PASSWORDS);
         // The backup of an older release has no origins, so only its passwords can tell.
+        let has_secret = |user: &User| user.password.is_some() || !user.keys.is_empty();
         let cluster = cluster.filter(|_| access.users.iter().any(has_secret));
+        let shows_passwords = marks_passwords || cluster.is_some();
         for user in &mut access.users {
             user.origin = Some(match &cluster {
                 Some(cluster) => user.origin_in(cluster),
                 None => user.derived_origin(true),
             });
+            let is_in_doubt = !shows_passwords && user.is_local() && can_have_password(&user.name);
+            if user.password.is_some() || is_in_doubt {
+                access.with_password.insert(user.name.clone());
+            }
         }
         if !keeps_secrets {
             access.users = access.users.into_iter().map(without_secrets).collect();
@@ -84,6 +94,36 @@ impl AccessRows {
         }
     }
 
+    fn add_users(&self, catalog: &mut Catalog, batch: &mut WriteBatch) {
+        let marks_passwords = catalog.marks_lost_passwords();
+        let allowed = self.rules.iter().filter(|row| row.rule.allow && marks_passwords);
+        let allowed: BTreeSet<&RuleSubject> = allowed.map(|row| &row.rule.subject).collect();
+        for user in &self.users {
+            let is_granted = self.permitted.contains(&user.name)
+                || allowed.contains(&RuleSubject::User(user.name.clone()));
+            let own = catalog.access().user(&user.name).cloned();
+            let mut merged = match &own {
+                None => {
+                    User { origin: user.origin.and_then(|it| catalog.storable(it)), ..user.clone() }
+                }
+                // Rules and permissions are restored by name, and a token or certificate must not
+                // get them from an existing user with that name.
+                Some(own) if is_granted => {
+                    let is_exposed = own.origin == Some(Origin::External) && user.is_local();
+                    let origin = if is_exposed { Some(Origin::Unknown) } else { own.origin };
+                    User { origin, ..User::clone(own) }
+                }
+                Some(_) => continue,
+            };
+            if marks_passwords && self.with_password.contains(&user.name) {
+                merged.password.get_or_insert_with(Password::placeholder);
+            }
+            if own.as_deref() != Some(&merged) {
+                catalog.put_user(merged, batch);
+            }
+        }
+    }
+
     /// Adds the backup's users, roles and rules to the catalog. Existing ones are kept, so the user
     /// who runs the restore keeps their password.
     pub(super) fn add_to(self, catalog: &mut Catalog, batch: &mut WriteBatch) {
@@ -91,27 +131,12 @@ impl AccessRows {
         if catalog.cluster().is_some_and(|cluster| cluster.lineage.is_some()) {
             self.retire_ambiguous_numbers(catalog, batch);
         }
-        for role in self.roles {
+        for role in &self.roles {
             if !catalog.access().has_role(&role.name) {
-                catalog.put_role(role, batch);
+                catalog.put_role(role.clone(), batch);
             }
         }
-        for user in self.users {
-            let origin = user.origin.and_then(|origin| catalog.storable(origin));
-            match catalog.access().user(&user.name) {
-                None => catalog.put_user(User { origin, ..user }, batch),
-                // Permissions are restored by name, and a token must not get a local user's.
-                Some(own)
-                    if own.origin == Some(Origin::External)
-                        && user.is_local()
-                        && self.permitted.contains(&user.name) =>
-                {
-                    let own = User { origin: Some(Origin::Unknown), ..User::clone(own) };
-                    catalog.put_user(own, batch);
-                }
-                Some(_) => {}
-            }
-        }
+        self.add_users(catalog, batch);
         for quota in self.client_quotas {
             if !catalog.access().client_quotas().contains_key(&quota.entity) {
                 catalog.put_client_quota(quota, batch);
@@ -131,18 +156,25 @@ impl AccessRows {
 }
 
 impl Catalog {
-    /// Returns the local users that the pending restore will add with neither a password nor an
-    /// origin, because the feature level is too low.
+    fn marks_lost_passwords(&self) -> bool {
+        self.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::LOST_PASSWORDS)
+    }
+
+    /// Returns the users that need a placeholder password after the pending restore, because the
+    /// feature level is too low for the restore to store it.
     #[must_use]
     pub fn unmarked_local_users(&self) -> Vec<String> {
-        let pending = self.restoring.as_ref().filter(|_| self.storable(Origin::Local).is_none());
+        let pending = self.restoring.as_ref().filter(|_| !self.marks_lost_passwords());
         let rows = pending.into_iter().flat_map(|it| &it.parts).flatten();
-        let read = AccessRows::read(self.space, rows, self.standby().is_some());
-        let users = read.unwrap_or_default().users.into_iter();
-        let unmarked = users.filter(|it| it.is_local() && it.password.is_none()).map(|it| it.name);
-        unmarked
-            .filter(|name| can_have_password(name) && self.access().user(name).is_none())
-            .collect()
+        let read = AccessRows::read(self.space, rows, self.standby().is_some()).unwrap_or_default();
+        let needs_mark = |user: &User| match self.storable(Origin::Local) {
+            // A password would end the doubt about an unknown origin.
+            Some(local) => user.origin == Some(local) && read.with_password.contains(&user.name),
+            None => user.is_local() && can_have_password(&user.name),
+        };
+        let is_new = |user: &User| self.access().user(&user.name).is_none();
+        let unmarked = read.users.iter().filter(|it| it.password.is_none() && is_new(it));
+        unmarked.filter(|it| needs_mark(it)).map(|it| it.name.clone()).collect()
     }
 }
 
