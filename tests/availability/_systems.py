@@ -1,5 +1,6 @@
 """Kontiki, Kafka and RabbitMQ: three nodes that require a login, each in a network namespace."""
 
+import base64
 import json
 import re
 import socket
@@ -105,6 +106,7 @@ class Kontiki(System):
         file.write_text(f"admin:{PASSWORD}")
         cluster = LimitedCluster(folder, "access.enabled=true", f"access.administrator_file={file}")
         cluster.login = {"KONTIKI_USER": "admin", "KONTIKI_PASSWORD": PASSWORD}
+        cluster.login["KONTIKI_TLS"] = "false"
         self.folder, self.cluster = folder, cluster
         self.running, self.network = cluster.running, cluster.network
 
@@ -168,6 +170,8 @@ class Kontiki(System):
 
     def leaders(self, node: int) -> dict[int, tuple[int, int]]:
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        login = base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
+        opener.addheaders.append(("Authorization", f"Basic {login}"))
         with suppress(OSError):
             with opener.open(f"http://{self.address('http', node)}/metrics", timeout=2) as response:
                 text = response.read().decode()

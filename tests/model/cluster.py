@@ -1,5 +1,6 @@
 """Nodes of `$KONTIKI_BIN` on free loopback ports."""
 
+import base64
 import contextlib
 import http.client
 import signal
@@ -94,7 +95,8 @@ class Cluster(ServerCluster):
     def get(self, path: str, node: int) -> tuple[int, str]:
         connection = http.client.HTTPConnection(self.address("http", node))
         with contextlib.closing(connection):
-            connection.request("GET", path)
+            login = base64.b64encode(":".join(self.user() or ()).encode()).decode()
+            connection.request("GET", path, headers={"Authorization": f"Basic {login}"})
             response = connection.getresponse()
             return response.status, response.read().decode()
 

@@ -173,9 +173,8 @@ pub struct SettingArgs {
     /// Further host names under which browsers use the console [console.allowed_hosts]
     #[arg(long, env = "KONTIKI_CONSOLE_HOSTS", value_name = "NAME,...")]
     pub console_hosts: Option<String>,
-    /// Whether a client certificate can log in as an administrator
-    /// [access.certificate_administrators]
-    #[arg(long, env = "KONTIKI_CERTIFICATE_ADMINISTRATORS", value_name = "true|false")]
+    /// A deleted setting, which is refused with its upgrade step
+    #[arg(long, hide = true, env = "KONTIKI_CERTIFICATE_ADMINISTRATORS")]
     pub certificate_administrators: Option<String>,
     /// Override any setting, such as raft.heartbeat_ms=100 or server.stop_timeout_ms=1min
     /// (repeatable)
@@ -235,12 +234,12 @@ impl SettingArgs {
             }
         }
         for setting in &self.set {
-            let origin = format!("--set {setting}");
             let Some((key, value)) = setting.split_once('=') else {
+                let origin = format!("--set {setting}");
                 let why = "must be KEY=VALUE, such as raft.heartbeat_ms=100".to_owned();
                 return Err(ConfigError::Override { origin, reason: why });
             };
-            layers.push(Layer::setting(&origin, key.trim(), value.trim())?);
+            layers.push(Layer::setting(&format!("--set {key}"), key.trim(), value.trim())?);
         }
         Ok(layers)
     }
@@ -310,7 +309,7 @@ where
 fn run_config_command(command: ConfigCommand, output: Output) -> Result<(), Failure> {
     match command {
         ConfigCommand::Print { settings } => {
-            let config = settings.load()?;
+            let config = config::masked(&settings.load()?);
             let text = match output {
                 Output::Human => config::to_toml(&config),
                 Output::Json => {

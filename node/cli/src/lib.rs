@@ -22,7 +22,7 @@ pub fn main() -> ExitCode {
         if invocation::skips_command::<cli::Cli>(&error, &words) {
             warn("--version prints the program's version; the command was not run");
         }
-        error.exit()
+        exit_with(&error)
     });
     for warning in &invocation.warnings {
         warn(warning);
@@ -38,6 +38,21 @@ pub fn main() -> ExitCode {
     }
 }
 
+/// Prints the help or a usage error, which quote arguments and environment variables.
+fn exit_with(error: &clap::Error) -> ! {
+    let text = error.to_string();
+    let masked = text::mask_urls(&text);
+    if masked == text {
+        error.exit();
+    }
+    let _ = match error.use_stderr() {
+        true => write!(std::io::stderr(), "{masked}"),
+        false => write!(std::io::stdout(), "{masked}"),
+    };
+    std::process::exit(error.exit_code())
+}
+
 fn warn(warning: &str) {
+    let warning = text::mask_urls(warning);
     let _ = writeln!(std::io::stderr(), "kontiki: warning: {warning}");
 }

@@ -16,8 +16,7 @@ pub struct Args {
     /// Configuration file and overrides.
     #[command(flatten)]
     pub settings: SettingArgs,
-    /// Start even if the node is reachable without authentication, or passwords are sent
-    /// unencrypted
+    /// Start even if other machines can reach a port without authentication or without TLS
     #[arg(long, env = "KONTIKI_INSECURE")]
     pub insecure: bool,
     /// Exit when the parent process with this id exits

@@ -2,6 +2,7 @@
 //! `KONTIKI_*` environment variables, flags. Each setting is documented once, on the field of its
 //! `Options` struct; `kontiki config print` shows that doc comment.
 
+mod deleted;
 mod descriptions;
 mod exposure;
 mod gateway;
@@ -23,7 +24,7 @@ pub use self::gateway::{GATEWAYS, Gateway, OFF};
 pub use self::layers::{Layer, load, with_origin};
 pub use self::listen::{ListenOptions, ListenProtocol};
 pub use self::node::NodeOptions;
-pub use self::print::to_toml;
+pub use self::print::{masked, to_toml};
 pub use self::server::{ClientOptions, DialOptions, PageOptions, PeerOptions, ServerOptions};
 pub use self::telemetry::{LogFormat, TelemetryOptions};
 

@@ -2,10 +2,12 @@
 //! code pages and Windows line endings. Ambiguous input is never guessed at: it fails with an error
 //! that suggests a fix.
 //!
-//! For output, [`escape`] makes untrusted text safe to display in a terminal.
+//! For output, [`escape`] makes untrusted text safe to display in a terminal, and
+//! [`mask_urls`] hides the secrets in its URLs.
 
 mod escape;
 mod lines;
+mod mask;
 
 use std::borrow::Cow;
 use std::str::FromStr;
@@ -14,6 +16,7 @@ use encoding_rs::{Encoding, UTF_8};
 
 pub use self::escape::{escape, escape_json, escape_multiline};
 pub use self::lines::{Line, LineError, LineReader};
+pub use self::mask::{mask_url, mask_urls};
 
 /// The encoding of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,10 +12,22 @@ use crate::wait::TIMEOUT;
 /// # Errors
 /// Returns a message if there is no valid HTTP response within [`TIMEOUT`].
 pub async fn get(address: SocketAddrV4, path: &str) -> Result<(u16, String), String> {
+    get_with(address, path, "").await
+}
+
+/// Like [`get`], with further header lines, each of which ends in CRLF.
+///
+/// # Errors
+/// As [`get`].
+pub async fn get_with(
+    address: SocketAddrV4,
+    path: &str,
+    headers: &str,
+) -> Result<(u16, String), String> {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await?;
         let request =
-            format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+            format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut response = Vec::new();
         stream.read_to_end(&mut response).await?;

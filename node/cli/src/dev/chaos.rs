@@ -120,12 +120,14 @@ impl Chaos {
         }
         let addresses = nodes.iter().map(|node| local(node.port)).collect();
         let options = Options { bootstrap: addresses, ..Options::default() };
-        let admin = Client::secured(options, security).context("invalid login")?.admin().latest();
+        let client = Client::secured(options, security.clone()).context("invalid login")?;
+        let admin = client.admin().latest();
         let network = proxy::insert(&mut nodes, ports).await?;
         let mut cluster = Cluster {
             nodes: &nodes,
             tls: tls.as_ref().map(|tls| &*tls.tls),
             admin: &admin,
+            security: &security,
             watchdog: &watchdog,
             network,
             processes: Vec::new(),

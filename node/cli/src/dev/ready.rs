@@ -39,18 +39,26 @@ pub(super) async fn all(nodes: &[Node], tls: Option<&Tls>, expected: Option<&str
 /// # Errors
 /// The reason why the node is not ready.
 pub async fn probe(port: u16, tls: Option<&Tls>) -> Result<(), String> {
-    parse_readiness(&get(port, tls, "/readyz").await?)
+    parse_readiness(&get(port, tls, "/readyz", None).await?)
 }
 
 /// Returns the response to a GET request on a local port, with its status line and headers.
-pub(super) async fn get(port: u16, tls: Option<&Tls>, path: &str) -> Result<String, String> {
+pub(super) async fn get(
+    port: u16,
+    tls: Option<&Tls>,
+    path: &str,
+    authorization: Option<&str>,
+) -> Result<String, String> {
+    let login = authorization.map(|it| format!("Authorization: {it}\r\n")).unwrap_or_default();
+    let head =
+        format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n{login}Connection: close\r\n\r\n");
     let exchange = async {
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         match tls {
-            None => request(stream, path).await,
+            None => request(stream, &head).await,
             Some(tls) => {
                 let name = ServerName::try_from("localhost").map_err(io::Error::other)?;
-                request(tls.connector().connect(name, stream).await?, path).await
+                request(tls.connector().connect(name, stream).await?, &head).await
             }
         }
     };
@@ -61,9 +69,8 @@ pub(super) async fn get(port: u16, tls: Option<&Tls>, path: &str) -> Result<Stri
 
 async fn request(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    path: &str,
+    head: &str,
 ) -> io::Result<String> {
-    let head = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(head.as_bytes()).await?;
     let mut response = String::new();
     stream.read_to_string(&mut response).await?;

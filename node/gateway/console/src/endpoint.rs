@@ -17,7 +17,7 @@ use crate::options::{Mode, Options};
 use crate::request::{Reply, Route, ViewRequest};
 use crate::response::{JSON, TEXT, build_response, redirect};
 use crate::session::open_session;
-use crate::{assets, dev, errors, guard, views};
+use crate::{assets, dev, errors, guard, scrape, views};
 
 /// Readiness check. Returns an optional warning for operators if the node is ready, or the reason
 /// why it is not.
@@ -30,6 +30,8 @@ pub struct HttpEndpoint {
     pub node: u32,
     /// Renders `/metrics` in the Prometheus text format.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
+    /// Whether clients must log in, which is known before the broker has started.
+    pub has_logins: bool,
     /// The check behind `/readyz`.
     pub ready: ReadinessCheck,
     /// Returns the broker for the console; `None` while the node is starting.
@@ -83,10 +85,7 @@ impl HttpEndpoint {
             return response;
         }
         match path {
-            "/metrics" => {
-                let content_type = prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
-                build_response(StatusCode::OK, content_type, (self.metrics)())
-            }
+            "/metrics" => Box::pin(self.scrape(request.headers(), &peer.info)).await,
             "/livez" => self.status_response(StatusCode::OK, "live", ("why", None)),
             "/readyz" => match (self.ready)() {
                 Ok(warning) => self.status_response(StatusCode::OK, "ready", ("warning", warning)),
@@ -102,6 +101,20 @@ impl HttpEndpoint {
         }
     }
 
+    async fn scrape(&self, headers: &http::HeaderMap, peer: &PeerInfo) -> Response<Bytes> {
+        if self.has_logins {
+            let Some(broker) = (self.broker)() else { return self.starting() };
+            if !scrape::has_token(&broker, headers)
+                && let Err(error) =
+                    scrape::authorize(self.authenticate(&broker, headers, peer).await)
+            {
+                return errors::error_response(&error);
+            }
+        }
+        let content_type = prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
+        build_response(StatusCode::OK, content_type, (self.metrics)())
+    }
+
     fn status_response(
         &self,
         status: StatusCode,
@@ -110,7 +123,7 @@ impl HttpEndpoint {
     ) -> Response<Bytes> {
         let mut body = serde_json::json!({ "node": self.node, "status": state });
         if let Some(text) = text {
-            body[key] = text.into();
+            body[key] = kontiki_text::mask_urls(&text).into();
         }
         build_response(status, JSON, format!("{body}\n"))
     }

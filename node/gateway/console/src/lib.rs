@@ -1,13 +1,14 @@
 //! The HTTP/1.1 endpoint for operators. It has its own port, so that it stays reachable when
 //! clients have exhausted their connection limits.
 //!
-//! `/metrics`, `/livez` and `/readyz` are for monitoring systems and need no authentication. All
+//! `/metrics`, `/livez` and `/readyz` are for monitoring systems; the last two need no login. All
 //! other paths belong to the console, a live web view of the cluster.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `serve` | the HTTP server |
 //! | `endpoint`, `session` | routing and authentication |
+//! | `scrape` | who may read `/metrics` |
 //! | `login` | login and logout through OpenID Connect |
 //! | `provider`, `keys` | requests to OpenID providers, and fetching their signing keys |
 //! | `response`, `errors` | responses, and the status codes of broker errors |
@@ -37,6 +38,7 @@ mod options;
 mod provider;
 mod request;
 mod response;
+mod scrape;
 mod serve;
 mod session;
 mod views;

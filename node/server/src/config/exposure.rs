@@ -6,51 +6,45 @@ use super::node::split;
 use super::{Config, GATEWAYS, InvalidSetting};
 
 impl Config {
-    /// Checks that non-loopback client listeners require authentication and TLS, and that a
-    /// non-loopback peer listener requires authentication.
+    /// Checks that every listener that other machines can reach requires authentication and TLS.
     ///
     /// # Errors
     /// Returns the first unprotected address, with a remedy.
     pub fn check_exposure(&self) -> Result<(), InvalidSetting> {
-        let remedy = "see docs/operate/security.md, or pass --insecure to give full access to \
-                      anyone who can reach this address";
-        let invalid = |key: String, address: &str, reason: &str| InvalidSetting {
-            text: format!("{key} = {address}: {reason}; {remedy}"),
-            key,
-        };
-        let named = self.listen.iter();
-        let named = named.map(|(name, one)| (format!("listen.{name}.address"), &*one.address));
-        let own = ("node.client_listen".to_owned(), &*self.node.client_listen);
-        // Skip gateways without an address of their own. They use the host of `client_listen`,
-        // which is already checked.
-        let gateways = GATEWAYS.iter().filter_map(|gateway| {
-            Some((format!("node.{}", gateway.key), gateway.explicit_address(&self.node)?))
-        });
-        for (key, address) in [own].into_iter().chain(gateways).chain(named) {
-            if is_loopback(address) {
-                continue;
-            }
-            if !self.access.enabled {
-                let reason =
-                    "other machines can connect without authentication: set access.enabled = true";
-                return Err(invalid(key, address, reason));
-            }
-            if !self.tls.is_required() {
-                let reason = "passwords would be sent unencrypted: set tls.certificate_file and \
-                           tls.plain_text = \"refused\"";
-                return Err(invalid(key, address, reason));
-            }
+        let node = &self.node;
+        let no_tls = (!self.tls.is_required()).then_some(
+            "traffic would be unencrypted: set tls.certificate_file and tls.plain_text = \
+             \"refused\"",
+        );
+        let no_logins = (!self.access.enabled).then_some(
+            "other machines can connect without authentication: set access.enabled = true",
+        );
+        let any_peer = self.tls.authority_file.is_none() && self.access.peer_secret_file.is_none();
+        let any_peer = any_peer.then_some(
+            "other machines can connect as cluster nodes without authentication: set \
+             access.peer_secret_file or tls.authority_file",
+        );
+        let mut listeners =
+            vec![("node.client_listen".to_owned(), &*node.client_listen, no_logins)];
+        // Skip gateways without an address of their own. They use the host of `client_listen`.
+        listeners.extend(GATEWAYS.iter().filter_map(|gateway| {
+            Some((format!("node.{}", gateway.key), gateway.explicit_address(node)?, no_logins))
+        }));
+        for (name, listener) in &self.listen {
+            listeners.push((format!("listen.{name}.address"), &listener.address, no_logins));
         }
-        let has_mutual_tls = self.tls.is_required() && self.tls.authority_file.is_some();
-        // During a migration to TLS, the peer secret is not enforced, so it does not count as
-        // authentication.
-        let is_migrating = self.tls.is_on() && !self.tls.is_required();
-        let peers_authenticate =
-            has_mutual_tls || (self.access.peer_secret_file.is_some() && !is_migrating);
-        if !peers_authenticate && !is_loopback(&self.node.peer_listen) {
-            let reason = "other machines can connect as cluster nodes without authentication: set \
-                       access.peer_secret_file, or tls.certificate_file and tls.authority_file";
-            return Err(invalid("node.peer_listen".to_owned(), &self.node.peer_listen, reason));
+        listeners.push(("node.http_listen".to_owned(), &node.http_listen, no_logins));
+        listeners.push(("node.peer_listen".to_owned(), &node.peer_listen, any_peer));
+        for (key, address, no_authentication) in listeners {
+            let reasons = Vec::from_iter(no_authentication.into_iter().chain(no_tls));
+            if !reasons.is_empty() && !is_loopback(address) {
+                let text = format!(
+                    "{key} = {address}: {}; see docs/operate/security.md, or pass --insecure to \
+                     give full access to anyone who can reach this address",
+                    reasons.join("; ")
+                );
+                return Err(InvalidSetting { key, text });
+            }
         }
         Ok(())
     }
@@ -106,6 +100,23 @@ mod tests {
         assert_eq!(exposed_key(&config), "node.peer_listen");
         config.node.client_listen = "0.0.0.0:9640".to_owned();
         assert_eq!(exposed_key(&config), "node.client_listen");
+    }
+
+    #[test]
+    fn the_http_and_peer_ports_need_tls_too() {
+        let rejected_key = |config: &Config| config.check_exposure().map_err(|error| error.key);
+        let mut http = Config::default();
+        http.node.http_listen = "0.0.0.0:9642".to_owned();
+        assert_eq!(rejected_key(&http), Err("node.http_listen".to_owned()));
+        http.access.enabled = true;
+        let mut peer = Config::default();
+        peer.node.peer_listen = "0.0.0.0:9641".to_owned();
+        peer.access.peer_secret_file = Some(PathBuf::from("s"));
+        for (mut config, key) in [(http, "node.http_listen"), (peer, "node.peer_listen")] {
+            assert_eq!(rejected_key(&config), Err(key.to_owned()));
+            config.tls.certificate_file = Some(PathBuf::from("c"));
+            assert_eq!(rejected_key(&config), Ok(()));
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
-use super::{Config, ConfigError, InvalidSetting};
+use super::{Config, ConfigError, InvalidSetting, deleted};
 
 /// Prefix of the environment variables. Two underscores separate the parts of a key, as in
 /// `KONTIKI_RAFT__HEARTBEAT_MS`.
@@ -42,15 +42,17 @@ impl Layer {
     /// # Errors
     /// The text is not valid TOML, or contains an unknown or mistyped setting.
     pub fn text(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let file_error = |error: toml::de::Error| ConfigError::File {
+        let invalid = |error, text: &str| ConfigError::File {
             path: path.to_owned(),
-            reason: error.to_string(),
+            reason: describe(&error, text),
         };
-        let text = without_units(text).map_err(file_error)?;
+        let text = without_units(text).map_err(|error| invalid(error, text))?;
+        let table = text.parse::<Table>().map_err(|error| invalid(error, &text))?;
+        let origin = path.display().to_string();
+        deleted::check(&table, &origin)?;
         // Parse as `Config` only to get errors that name the line and key. The result is not used.
-        toml::from_str::<Config>(&text).map_err(file_error)?;
-        let table = text.parse::<Table>().map_err(file_error)?;
-        Ok(Self { origin: path.display().to_string(), table })
+        toml::from_str::<Config>(&text).map_err(|error| invalid(error, &text))?;
+        Ok(Self { origin, table })
     }
 
     /// Returns one layer for each `KONTIKI_*` environment variable. Ignores variables without `__`
@@ -85,6 +87,7 @@ impl Layer {
         let unit = Unit::of(key);
         let quantity = unit.and_then(|unit| unit.parse(value)).map(Value::Integer);
         let text = Value::String(value.to_owned());
+        deleted::check(&nested(key, text.clone()), origin)?;
         let mut reason = String::new();
         for candidate in parsed.into_iter().chain(quantity).chain([text]) {
             let table = nested(key, candidate);
@@ -95,10 +98,9 @@ impl Layer {
             }
         }
         let unit = unit.map(|unit| format!("; expected {}", unit.examples())).unwrap_or_default();
-        Err(ConfigError::Override {
-            origin: origin.to_owned(),
-            reason: format!("{key} = {value:?}: {reason}{unit}"),
-        })
+        // The value is not quoted, because a misspelled setting can have a secret.
+        let reason = format!("{key}: {reason}{unit}");
+        Err(ConfigError::Override { origin: origin.to_owned(), reason })
     }
 
     fn sets(&self, key: &str) -> bool {
@@ -106,6 +108,18 @@ impl Layer {
         let first = parts.next().and_then(|part| self.table.get(part));
         parts.try_fold(first, |at, part| at.map(|value| value.get(part))).flatten().is_some()
     }
+}
+
+/// Describes an error in `text` by its line number and key. The library's own message quotes the
+/// line, which can have a secret.
+fn describe(error: &toml::de::Error, text: &str) -> String {
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
+        return error.message().to_owned();
+    };
+    let (number, line) = (before.split('\n').count(), before.rsplit('\n').next());
+    let key = line.and_then(|line| line.split_once('=')).map(|(key, _)| key.trim());
+    let key = key.map(|key| format!(", {key}")).unwrap_or_default();
+    format!("line {number}{key}: {}", error.message())
 }
 
 /// Replaces values such as `"30s"` and `"64MiB"` with milliseconds and bytes, preserving line

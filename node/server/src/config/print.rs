@@ -7,6 +7,30 @@ use toml::{Table, Value};
 use super::Config;
 use super::descriptions::{SECTIONS, Section};
 
+/// Returns the configuration without the secrets in its URLs. All other secrets are in files.
+#[must_use]
+pub fn masked(config: &Config) -> Config {
+    let mut value = Value::try_from(config).expect("the configuration serializes to TOML");
+    mask("", &mut value);
+    value.try_into().expect("masking changes only the contents of strings")
+}
+
+fn mask(key: &str, value: &mut Value) {
+    match value {
+        // A proxy needs no scheme.
+        Value::String(text) if text.contains("://") || key.ends_with("proxy") => {
+            *text = kontiki_text::mask_url(text);
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| mask(key, item)),
+        Value::Table(table) => table.iter_mut().for_each(|(key, value)| mask(key, value)),
+        Value::String(_)
+        | Value::Integer(_)
+        | Value::Float(_)
+        | Value::Boolean(_)
+        | Value::Datetime(_) => {}
+    }
+}
+
 /// Returns a valid configuration file with every setting, its value and its description.
 #[must_use]
 pub fn to_toml(config: &Config) -> String {
@@ -14,7 +38,8 @@ pub fn to_toml(config: &Config) -> String {
         Value::Table(Table::try_from(config).expect("the configuration serializes to TOML"));
     let mut text = String::from(
         "# Effective configuration of this node. Durations are in milliseconds and sizes in \
-         bytes;\n# quoted values may have a unit, such as \"30s\" or \"64MiB\".\n",
+         bytes;\n# quoted values may have a unit, such as \"30s\" or \"64MiB\".\n# In a \
+         URL, *** replaces a secret.\n",
     );
     let find = |name: &str| name.split('.').try_fold(&table, |at, part| at.get(part));
     for section in SECTIONS {

@@ -66,6 +66,7 @@ impl TelemetryOptions {
         let endpoint = self.otlp_endpoint.as_deref();
         let has_scheme = |url: &str| url.starts_with("http://") || url.starts_with("https://");
         if let Some(endpoint) = endpoint.filter(|endpoint| !has_scheme(endpoint)) {
+            let endpoint = kontiki_text::mask_url(endpoint);
             let reason = format!("= {endpoint:?}: must be http://host:port or https://host:port");
             return invalid("otlp_endpoint", reason);
         }

@@ -67,10 +67,10 @@ fn invalid_settings_are_rejected_with_key_and_source() {
     assert!(text.contains("unknown field `heartbeet_ms`"), "{text}");
 
     let text = message(variables(&[("KONTIKI_RAFT__HEARTBEAT_MS", "soon")]));
-    assert!(text.contains("raft.heartbeat_ms = \"soon\""), "{text}");
+    assert!(text.contains("raft.heartbeat_ms: ") && text.contains("\"soon\""), "{text}");
 
     let text = message(Layer::setting("--set", "raft", "60"));
-    assert!(text.starts_with("--set: raft = \"60\""), "{text}");
+    assert!(text.starts_with("--set: raft: invalid type"), "{text}");
 }
 
 #[test]
@@ -256,6 +256,59 @@ fn further_issuers_are_validated_and_printed() {
     ] {
         let error = load(&[file(&text).unwrap()]).unwrap_err().to_string();
         assert!(error.starts_with("access.issuers.") && error.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn an_audience_is_a_string_or_a_list_in_every_source() {
+    let issuer = file("[access.issuers.pods]\nissuer = 'https://k8s'\n").unwrap();
+    for (bare, value) in [("api://a", "\"api://a\""), ("12", "\"12\""), ("", "[\"a\", \"b\"]")] {
+        let text = format!("[access]\ntoken_audience = {value}\nissuers.pods.audience = {value}");
+        let config = load(&[issuer.clone(), file(&text).unwrap()]).unwrap();
+        let bare = if bare.is_empty() { value } else { bare };
+        let mut layers = variables(&[("KONTIKI_ACCESS__TOKEN_AUDIENCE", bare)]).unwrap();
+        layers.push(Layer::setting("--set", "access.issuers.pods.audience", bare).unwrap());
+        layers.push(issuer.clone());
+        assert_eq!(load(&layers).unwrap(), config, "{value}");
+        assert_eq!(load(&[file(&to_toml(&masked(&config))).unwrap()]).unwrap(), config);
+    }
+}
+
+#[test]
+fn deleted_settings_are_refused_with_their_upgrade_step() {
+    for key in [
+        "access.certificate_administrators",
+        "access.token_split_roles",
+        "access.issuers.pods.split_roles",
+    ] {
+        let variable = format!("KONTIKI_{}", key.replace('.', "__").to_uppercase());
+        for (text, origin) in [
+            (message(file(&format!("{key} = false"))), "/etc/kontiki.toml"),
+            (message(variables(&[(&variable, "true")])), &variable),
+            (message(Layer::setting("--set", key, "false")), "--set"),
+        ] {
+            assert!(text.starts_with(key) && text.contains("in the same restart"), "{text}");
+            assert!(text.ends_with(&format!("(from {origin})")), "{text}");
+        }
+    }
+}
+
+#[test]
+fn secrets_are_neither_printed_nor_quoted_in_errors() {
+    let text = "telemetry.otlp_endpoint = 'http://ops:tiger@host:4317'\n\
+                access.token_proxy = 'ops:tiger@proxy:3128'\n\
+                [access.issuers.pods]\nissuer = 'https://k8s'\naudience = 'kontiki'\n\
+                jwks_uri = 'https://k8s/keys?key=tiger'\n";
+    let printed = to_toml(&masked(&load(&[file(text).unwrap()]).unwrap()));
+    assert!(printed.contains("\"http://ops:***@host:4317/\""), "{printed}");
+    for output in [
+        printed,
+        message(file("console.oidc_client_secret = 'tiger'")),
+        message(file("access.token_proxy = http://ops:tiger@proxy")),
+        message(variables(&[("KONTIKI_ACCESS__PEER_SECRET", "tiger")])),
+        message(load(&[file("telemetry.otlp_endpoint = 'ops:tiger@host:4317'").unwrap()])),
+    ] {
+        assert!(!output.contains("tiger"), "{output}");
     }
 }
 

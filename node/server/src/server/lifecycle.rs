@@ -282,6 +282,7 @@ fn http_handlers(
     Ok(HttpEndpoint {
         node: config.node.id,
         metrics: Arc::new(move || metrics.render()),
+        has_logins: config.access.enabled,
         ready: Arc::new(move || for_readiness.ready()),
         broker: Arc::new(move || state.broker.get().cloned()),
         options: Arc::new(options),

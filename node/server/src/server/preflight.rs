@@ -64,6 +64,7 @@ fn check_addresses(config: &Config) -> Result<(), Failure> {
     if let Some(endpoint) = &config.telemetry.otlp_endpoint
         && let Err(error) = Endpoint::from_shared(endpoint.clone())
     {
+        let endpoint = kontiki_text::mask_url(endpoint);
         let reason = anyhow!("telemetry.otlp_endpoint = {endpoint:?}: {error}");
         return Err(Failure::new(Exit::Usage, reason));
     }

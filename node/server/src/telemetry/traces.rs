@@ -59,7 +59,7 @@ impl Traces {
         let started = Settings::resolve(options, &mut variables).and_then(|settings| {
             let started =
                 settings.map(|settings| Self::new(settings, node, &variables)).transpose();
-            started.map_err(|error| format!("{error:#}"))
+            started.map_err(|error| kontiki_text::mask_urls(&format!("{error:#}")))
         });
         let traces = started.unwrap_or_else(|reason| {
             variables.warnings.push(format!("not exporting traces: {reason}"));

@@ -134,8 +134,10 @@ async fn rules_grant_access_and_secrets_do_not_leak() {
     let wrong = kontiki(&["user", "whoami"], "ann", SECRETS[2]);
     assert_eq!(wrong.status.code(), Some(4), "{wrong:?}");
 
-    let metrics =
-        http::get(cluster.nodes[0].spec.http, "/metrics").await.expect("the node responds").1;
+    let (address, login) = (cluster.nodes[0].spec.http, format!("Authorization: {CHIEF}\r\n"));
+    assert_eq!(http::get(address, "/metrics").await.expect("the node responds").0, 401);
+    let (status, metrics) = http::get_with(address, "/metrics", &login).await.unwrap();
+    assert_eq!(status, 200, "{metrics}");
     let log = std::fs::read_to_string(&cluster.nodes[0].spec.log).expect("the log file exists");
     assert!(log.contains("create_queue"), "denials must appear in the audit log");
     let config = cluster.nodes[0].spec.log.with_extension("toml");

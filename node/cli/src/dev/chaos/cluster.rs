@@ -29,6 +29,8 @@ pub struct Cluster<'a> {
     pub nodes: &'a [Node],
     pub tls: Option<&'a Tls>,
     pub admin: &'a LatestAdmin,
+    /// The login of `admin`, which also reads the metrics.
+    pub security: &'a kontiki_client::Security,
     pub watchdog: &'a Watchdog,
     pub network: watch::Sender<Network>,
     pub processes: Vec<NodeProcess>,
@@ -105,7 +107,8 @@ impl Cluster<'_> {
 
     async fn add_counters(&self, mut counters: Counters, index: usize) -> Counters {
         let (id, port) = self.nodes[index].http_endpoint();
-        match Box::pin(ready::get(port, self.tls, "/metrics")).await {
+        let login = self.security.authorization();
+        match Box::pin(ready::get(port, self.tls, "/metrics", login.as_deref())).await {
             Ok(page) => counters.add_page(&page),
             Err(reason) => print_status(format!("chaos: no counters from node {id}: {reason}\n")),
         }

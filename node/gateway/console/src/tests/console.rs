@@ -5,8 +5,9 @@ use kontiki_broker::access::{
 };
 use serde_json::Value;
 
-use super::node::{ANN, ROOT, WRONG_PASSWORD, eventually, node, node_with_auth};
+use super::node::{ANN, ROOT, WRONG_PASSWORD, eventually, node, node_in_mode, node_with_auth};
 use super::*;
+use crate::Mode;
 use crate::assets::PAGES;
 
 #[tokio::test]
@@ -102,15 +103,44 @@ async fn console_shows_only_what_the_user_may_describe() {
 }
 
 #[tokio::test]
+async fn a_scrape_needs_the_metrics_token_or_a_user_who_may_see_all_names() {
+    const TOKEN: &str = "Authorization: Bearer for-prometheus\r\n";
+    let dir = tempfile::tempdir().unwrap();
+    let mut access = kontiki_broker::testing::root_access(dir.path());
+    let file = access.metrics_token_file.insert(dir.path().join("tokens"));
+    std::fs::write(file, "an-older-token\nfor-prometheus\n").unwrap();
+    let node = node_in_mode(access, Mode::Status).await;
+    let status = async |path, login| get(node.address, path, login).await.0[9..12].to_owned();
+    assert_eq!([status("/metrics", TOKEN).await, status("/metrics", ROOT).await], ["200"; 2]);
+    assert_eq!(status("/api/queues", TOKEN).await, "401", "the token grants nothing else");
+    for login in ["", "Authorization: Bearer for-prometheu\r\n", WRONG_PASSWORD] {
+        let (head, body) = get(node.address, "/metrics", login).await;
+        assert!(head.starts_with("HTTP/1.1 401 "), "{head}");
+        assert!(body.contains("access.metrics_token_file"), "{body}");
+    }
+    node.create_user("ann", "correct horse", &[]).await;
+    for (allow, kind, prefix, expected) in [
+        (true, Some(Kind::Cluster), "", "403"),
+        (true, None, "", "200"),
+        (false, Some(Kind::Queue), "secret.", "403"),
+    ] {
+        let (subject, rights) = (RuleSubject::User("ann".into()), Rights::of(&[Right::Describe]));
+        let names = ResourceNames::Prefix(prefix.to_owned());
+        node.session().add_rule(Rule { subject, allow, rights, kind, names }).await.unwrap();
+        eventually(expected, async || status("/metrics", ANN).await == expected).await;
+    }
+}
+
+#[tokio::test]
 async fn console_requires_login_and_throttles_failed_attempts() {
     let (node, _dir) = node_with_auth().await;
-    for path in ["/", "/queues", "/console.js", "/api/queues", "/nowhere"] {
+    for path in ["/", "/queues", "/console.js", "/api/queues", "/metrics", "/nowhere"] {
         let (head, body) = get(node.address, path, "").await;
         assert!(head.starts_with("HTTP/1.1 401 "), "{path}: {head}");
         assert!(head.contains("www-authenticate: Basic"), "{head}");
         assert!(!body.contains("<html"), "{body}");
     }
-    for path in ["/metrics", "/livez", "/readyz"] {
+    for path in ["/livez", "/readyz"] {
         assert!(get(node.address, path, "").await.0.starts_with("HTTP/1.1 200 "), "{path}");
     }
     for _ in 0..5 {

@@ -48,11 +48,13 @@ pub(super) async fn node_with(access: AccessOptions, options: Options) -> TestNo
 
 pub(super) async fn node_from(start: BrokerConfig, options: Options) -> TestNode {
     let login = Login::new(&options, &start.access).expect("the files are valid").map(Arc::new);
+    let has_logins = start.access.enabled;
     let base = testing::TestNode::start(start).await;
     let (probe_broker, console_broker) = (base.broker.clone(), base.broker.clone());
     let endpoint = HttpEndpoint {
         node: 1,
         metrics: Arc::new(String::new),
+        has_logins,
         ready: Arc::new(move || probe_broker.is_ready().map(|()| probe_broker.warning())),
         broker: Arc::new(move || Some(console_broker.clone())),
         options: Arc::new(options),

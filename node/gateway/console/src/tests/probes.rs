@@ -16,11 +16,16 @@ struct Node {
 }
 
 async fn node(limits: Limits) -> Node {
+    node_with(limits, false).await
+}
+
+async fn node_with(limits: Limits, has_logins: bool) -> Node {
     let is_ready = Arc::new(AtomicBool::new(true));
     let ready_flag = Arc::clone(&is_ready);
     let endpoint = HttpEndpoint {
         node: 3,
         metrics: Arc::new(|| "# TYPE kontiki_build info\n".to_owned()),
+        has_logins,
         ready: Arc::new(move || match ready_flag.load(Ordering::Relaxed) {
             true => Ok(Some(DISK_WARNING.to_owned())),
             false => Err("the catalog has no leader".to_owned()),
@@ -46,6 +51,13 @@ async fn probe_and_metrics_endpoints_respond() {
 
     let response = send(node.address, "POST / HTTP/1.1\r\nConnection: close\r\n\r\n").await;
     assert!(response.starts_with("HTTP/1.1 405 ") && response.contains("allow: GET"), "{response}");
+}
+
+#[tokio::test]
+async fn a_starting_node_with_logins_shows_no_metrics() {
+    let node = node_with(LIMITS, true).await;
+    let (head, body) = get(node.address, "/metrics", "").await;
+    assert!(head.starts_with("HTTP/1.1 503 ") && !body.contains("kontiki_"), "{head} {body}");
 }
 
 #[tokio::test]

@@ -43,7 +43,10 @@ impl SpanExporter for Exporter {
         if self.is_failing.swap(result.is_err(), Ordering::Relaxed) != result.is_err() {
             match &result {
                 Ok(()) => tracing::info!("exporting traces again"),
-                Err(error) => tracing::warn!(%error, "failed to export traces; dropping spans"),
+                Err(error) => {
+                    let error = kontiki_text::mask_urls(&error.to_string());
+                    tracing::warn!(%error, "failed to export traces; dropping spans");
+                }
             }
         }
         result
