@@ -1,5 +1,6 @@
 """Link processes, guides whose commands are run, and helpers for all kinds of links."""
 
+import base64
 import json
 import os
 import re
@@ -15,6 +16,10 @@ from _programs import PASSWORD, ROOT, run
 from harness import ENVIRONMENT, HOST, KONTIKI, Program, listens, reserve_ports, wait_until
 
 PATIENCE_S = int(os.environ.get("LINKS_PATIENCE_S", 180))
+
+
+def basic(user: str, password: str = PASSWORD) -> dict[str, str]:
+    return {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()}
 
 
 def until(what, condition):
@@ -59,6 +64,11 @@ class Link(ExitStack):
         self.port, self.starts, self.program = reserve_ports(), 0, None
         self.env = {"KONTIKI_LINK_LISTEN": f"{HOST}:{self.port}"}
         self.env |= cluster.variables() if cluster else {}
+        self.headers = {}
+        if "password_file" in text:
+            (folder / "metrics-token").write_text("for-the-tests\n")
+            self.env["KONTIKI_LINK_METRICS_TOKEN_FILE"] = str(folder / "metrics-token")
+            self.headers["Authorization"] = "Bearer for-the-tests"
 
     def start(self, *flags):
         self.starts += 1
@@ -107,7 +117,8 @@ class Link(ExitStack):
         assert status != 0 and reason in output, f"expected {reason!r}: {output}"
 
     def get(self, path):
-        with urllib.request.urlopen(f"http://{HOST}:{self.port}{path}") as response:
+        request = urllib.request.Request(f"http://{HOST}:{self.port}{path}", headers=self.headers)
+        with urllib.request.urlopen(request) as response:
             return response.read().decode()
 
     def status(self, name=None):

@@ -6,7 +6,7 @@ import sys
 
 from run import passes
 
-MODULES = ["push", "proxy", "kafka", "brokers", "standby", "targets"]
+MODULES = ["port", "push", "proxy", "kafka", "brokers", "standby", "targets"]
 
 
 def main(names):

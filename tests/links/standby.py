@@ -14,7 +14,7 @@ from pathlib import Path
 import confluent_kafka as kafka
 import pika
 from _kafka import Clients
-from _links import Cluster, Guide, Link, repeating, same_items, until
+from _links import Cluster, Guide, Link, basic, repeating, same_items, until
 from _programs import PASSWORD, equal, run
 from harness import ENVIRONMENT, KONTIKI, ServerCluster
 
@@ -77,7 +77,8 @@ def check_guide(folder):
                 )
                 tls = ssl.create_default_context(cafile=north.authority)
                 url = f"https://{north.address('http')}/metrics"
-                with urllib.request.urlopen(url, context=tls) as response:
+                request = urllib.request.Request(url, headers=basic("admin"))
+                with urllib.request.urlopen(request, context=tls) as response:
                     assert "\nkontiki_standby_behind_seconds " in response.read().decode()
                 north.command("cluster", "health")
                 assert "is a standby" in north.run("topic", "list", "--timeout=1s").stderr
@@ -352,6 +353,29 @@ def check_findings(folder: Path) -> None:
             for finding in "not encrypted", "cluster.shards = 1", "new cluster", "mistyped":
                 link.refuses(finding, *command)
         south.command("produce", "orders", data="not fenced\n")
+
+
+def check_unencrypted(folder: Path) -> None:
+    """An encrypted primary gets no new unencrypted standby, but keeps one, and can switch to it."""
+    encrypted = "storage.volume_encrypted=true", "cluster.shards=1"
+    with (
+        ServerCluster(folder / "south", *encrypted, nodes=1) as south,
+        ServerCluster(folder / "north", "cluster.shards=1", nodes=1) as north,
+    ):
+        south.command("topic", "create", "orders")
+        run(KONTIKI, "key", "generate", folder / "key")
+        text = '[standby.a]\nstore = "store"\nkey_file = "key"\ninterval = "1s"\n'
+        for role, cluster in ("primary", south), ("cluster", north):
+            text += f'{role}.bootstrap = ["{cluster.address("client")}"]\n'
+        with Link(folder, text).run() as link:
+            link.refuses("allow_unencrypted", "run", "--dry-run")
+            until("the refusal", lambda: "not encrypted" in "".join(link.program.lines()))
+            equal(south.command("backup", "list", folder / "store").count("complete"), 0)
+        for consent in "allow_unencrypted = true\n", "":
+            with Link(folder, text + consent).run() as link:
+                await_backup(link)
+        assert "not encrypted" in link.command("promote", "--planned")
+        assert "orders" in north.command("topic", "list")
 
 
 def check_amqp_refused(folder: Path) -> None:

@@ -1,5 +1,6 @@
 //! Reads a link file. Every error names the line, and is found before any link runs.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,7 +13,7 @@ use kontiki_client::{Client, Options, Security};
 use serde::Deserialize;
 use toml::Spanned;
 
-use crate::{Error, Kind, Link, Links, kafka, push, standby};
+use crate::{Error, Kind, Link, Links, Port, kafka, push, standby};
 
 /// The default port of a running process's status and metrics.
 const PORT: u16 = 9690;
@@ -50,8 +51,8 @@ struct File {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Connection {
     pub bootstrap: Option<Spanned<Vec<String>>>,
-    #[serde(default)]
-    tls: bool,
+    /// `false` allows credentials in plain text beyond loopback.
+    tls: Option<bool>,
     pub ca_file: Option<Spanned<PathBuf>>,
     cert_file: Option<Spanned<PathBuf>>,
     key_file: Option<Spanned<PathBuf>>,
@@ -65,7 +66,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn uses_tls(&self) -> bool {
-        self.tls || self.ca_file.is_some() || self.cert_file.is_some()
+        self.tls == Some(true) || self.ca_file.is_some() || self.cert_file.is_some()
     }
 }
 
@@ -74,11 +75,13 @@ pub(crate) struct Loader<'a> {
     path: &'a Path,
     text: &'a str,
     defaults: &'a Defaults,
+    /// The connections to Kontiki clusters that have been loaded.
+    clusters: RefCell<Vec<Defaults>>,
 }
 
 pub(crate) fn load(path: &Path, defaults: &Defaults, only: Option<&str>) -> Result<Links, Error> {
     let text = read_text(path).map_err(Error::Config)?;
-    let loader = Loader { path, text: &text, defaults };
+    let loader = Loader { path, text: &text, defaults, clusters: RefCell::default() };
     let file: File = toml::from_str(&text).map_err(|error| {
         loader.error_at(error.span().map_or(0, |span| span.start), error.message())
     })?;
@@ -116,10 +119,11 @@ pub(crate) fn load(path: &Path, defaults: &Defaults, only: Option<&str>) -> Resu
             None => format!("{path} has no links: add [push.NAME], [kafka.NAME] or [standby.NAME]"),
         }));
     }
-    Ok(Links { listen: file.listen.unwrap_or((Ipv4Addr::LOCALHOST, PORT).into()), links })
+    let address = file.listen.unwrap_or((Ipv4Addr::LOCALHOST, PORT).into());
+    Ok(Links { port: Port::new(address, loader.clusters.take()), links })
 }
 
-fn read_text(path: &Path) -> Result<String, String> {
+pub(crate) fn read_text(path: &Path) -> Result<String, String> {
     let failed = |error: &dyn Display| format!("failed to read {}: {error}", path.display());
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path).map_err(|error| failed(&error))?;
@@ -211,6 +215,13 @@ impl Loader<'_> {
         self.login(&of.user, &of.password_file)
     }
 
+    /// Whether credentials may go to another machine without TLS. The command line decides unless
+    /// the file does.
+    pub(crate) fn allows_plain_text(&self, of: Option<&Connection>) -> bool {
+        let tls = of.and_then(|it| it.tls);
+        tls.map_or_else(|| self.defaults.security.allows_plain_text(), |tls| !tls)
+    }
+
     /// Returns the files of a client certificate and of its key.
     pub(crate) fn identity<'a>(
         &self,
@@ -243,6 +254,8 @@ impl Loader<'_> {
             bootstrap = self.addresses(connection)?.unwrap_or(bootstrap);
             security = self.security(link, connection)?;
         }
+        let cluster = Defaults { bootstrap: bootstrap.clone(), security: security.clone() };
+        self.clusters.borrow_mut().push(cluster);
         let options =
             Options { bootstrap, retry_timeout_ms: RETRY_TIMEOUT_MS, ..Options::default() };
         Client::secured(options, security).map_err(|error| self.error(link, error.message))
@@ -258,6 +271,7 @@ impl Loader<'_> {
             crate::tls::client_config(self, link, of.ca_file.as_ref(), identity)?;
             security = Security::tls();
         }
+        security = security.allow_plain_text(self.allows_plain_text(Some(of)));
         if let Some(file) = &of.ca_file {
             security = security.authority(self.read(file)?);
         }

@@ -42,7 +42,7 @@ pub enum Outcome {
 
 impl Finding {
     pub(crate) fn new(subject: impl ToString, outcome: Outcome, detail: impl ToString) -> Self {
-        let (subject, detail) = (subject.to_string(), detail.to_string());
+        let (subject, detail) = (subject.to_string(), kontiki_text::mask_urls(&detail.to_string()));
         let is_retryable = outcome == Outcome::Waiting;
         Self { subject, outcome, detail, is_retryable, is_unchecked: false }
     }

@@ -25,12 +25,11 @@ mod server;
 mod standby;
 mod tls;
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -39,11 +38,13 @@ pub use self::error::Error;
 pub use self::findings::{Finding, Outcome};
 use self::monitor::Monitor;
 pub use self::monitor::{State, Status};
+pub use self::server::Port;
+use self::server::Report;
 
 /// The links of one file.
 pub struct Links {
-    /// The address at which the running process serves its status and metrics.
-    pub listen: SocketAddr,
+    /// The port at which the running process serves its status and metrics.
+    pub port: Port,
     links: Vec<Link>,
 }
 
@@ -116,15 +117,27 @@ impl Link {
     }
 
     /// Adds the checks of a promotion to the status that the running process reports, if any.
-    async fn status(&self, running: Option<&Status>, limit: Duration) -> Status {
+    async fn status(&self, report: Option<Report>, limit: Duration) -> Status {
         let monitor = self.monitor().without_log();
         let slow = Error::Unavailable("the checks did not finish within --timeout".to_owned());
         let findings = match self.kind {
             Kind::Push(_) => Ok(Vec::new()),
             Kind::Kafka(_) | Kind::Standby(_) => timeout(limit, self.checks(&monitor)).await,
         };
-        let mut status = match running {
-            Some(it) => Status { backlog: monitor.status().backlog.or(it.backlog), ..it.clone() },
+        let mut status = match report {
+            Some(Report::Status(it)) => {
+                Status { backlog: monitor.status().backlog.or(it.backlog), ..it }
+            }
+            Some(Report::Refused { is_ready, reason }) => {
+                let mut status = Box::pin(self.measure(&monitor)).await;
+                if !is_ready {
+                    status.state = State::Failing;
+                    status.problems.push(format!("the process hides its problems: {reason}"));
+                } else if status.state == State::Stopped {
+                    status.state = State::Running;
+                }
+                status
+            }
             None => Box::pin(self.measure(&monitor)).await,
         };
         status.add(findings.unwrap_or_else(|_| vec![Finding::failed("link", &slow)]));
@@ -144,13 +157,14 @@ impl Links {
     /// Runs all links until `stop` is true. Failures are retried, and reported in the status.
     ///
     /// # Errors
-    /// The address `listen` is unavailable.
+    /// The port is unprotected, or its address or files are unusable.
     pub async fn run(self, stop: watch::Receiver<bool>, notice: Notice<'_>) -> Result<(), Error> {
         let monitors: Vec<Arc<Monitor>> = self.links.iter().map(Link::monitor).collect();
-        let listener = server::bind(self.listen).await?;
-        let address = listener.local_addr().unwrap_or(self.listen);
+        let (tls, listener) = (self.port.check()?, self.port.bind().await?);
+        let address = listener.local_addr().unwrap_or(self.port.address);
         let names: Vec<&str> = self.links.iter().map(|link| link.name.as_str()).collect();
-        notice(&format!("running {}; metrics at http://{address}/metrics", names.join(", ")));
+        let (names, scheme) = (names.join(", "), self.port.scheme());
+        notice(&format!("running {names}; metrics at {scheme}://{address}/metrics"));
         // Each link has its own task, so that a busy one delays no other.
         let mut tasks = tokio::task::JoinSet::new();
         for (link, monitor) in self.links.into_iter().zip(monitors.clone()) {
@@ -163,27 +177,35 @@ impl Links {
         tokio::select! {
             // This resumes a panic, so that the process exits and is restarted.
             _ = tasks.join_all() => Ok(()),
-            never = server::serve(listener, monitors) => match never {},
+            never = self.port.serve(listener, tls, monitors) => match never {},
         }
     }
 
     /// Returns the status of each link: from the running process, or else from the clusters.
     /// The checks of its promotion can take up to `limit`.
-    pub async fn status(&self, limit: Duration) -> Vec<Status> {
-        let running = server::query(self.listen).await.unwrap_or_default();
+    ///
+    /// # Errors
+    /// A file of the port is unusable.
+    pub async fn status(&self, limit: Duration) -> Result<Vec<Status>, Error> {
         let statuses = self.links.iter().map(|link| {
-            Box::pin(link.status(running.iter().find(|it| it.name == link.name), limit))
+            Box::pin(
+                async move { Ok(link.status(self.port.query(&link.name).await?, limit).await) },
+            )
         });
-        join_all(statuses).await
+        try_join_all(statuses).await
     }
 
     /// Returns what each link would do, by its name. Changes nothing.
-    pub async fn dry_run(&self) -> Vec<(String, Vec<Finding>)> {
+    ///
+    /// # Errors
+    /// The port is unprotected, or its files are unusable.
+    pub async fn dry_run(&self) -> Result<Vec<(String, Vec<Finding>)>, Error> {
+        self.port.check()?;
         let mut all = Vec::new();
         for link in &self.links {
             all.push((link.name.clone(), link.checks(&Monitor::temporary()).await));
         }
-        all
+        Ok(all)
     }
 
     /// Ends the only Kafka or standby link, so that its destination accepts writes. Returns a
@@ -207,8 +229,10 @@ impl Links {
             }
             Kind::Kafka(migration) => {
                 if options.force {
-                    let mut running = server::query(self.listen).await.into_iter().flatten();
-                    let backlog = running.find(|it| it.name == link.name).and_then(|it| it.backlog);
+                    let backlog = match self.port.query(&link.name).await {
+                        Ok(Some(Report::Status(status))) => status.backlog,
+                        Ok(Some(Report::Refused { .. }) | None) | Err(_) => None,
+                    };
                     let backlog =
                         backlog.map_or("an unknown number of".to_owned(), |it| it.to_string());
                     notice(&format!("warning: the mirrors last lacked {backlog} offsets"));

@@ -137,7 +137,7 @@ impl Monitor {
         match &result {
             Ok(_) => drop(problems.remove(subject)),
             Err(error) => {
-                let text = error.to_string();
+                let text = kontiki_text::mask_urls(&error.to_string());
                 let is_new =
                     problems.insert(subject.to_owned(), text.clone()).as_ref() != Some(&text);
                 if is_new && self.is_logged.load(Ordering::Relaxed) {

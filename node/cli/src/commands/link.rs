@@ -25,6 +25,12 @@ pub enum LinkCommand {
         /// List what would be copied or delivered, and what would not; change nothing
         #[arg(long)]
         dry_run: bool,
+        /// Private key of --listen-cert, in PEM format
+        #[arg(long, env = "KONTIKI_LINK_LISTEN_KEY", value_name = "FILE")]
+        listen_key: Option<PathBuf>,
+        /// Start even if other machines can reach --listen without TLS or --metrics-token-file
+        #[arg(long, env = "KONTIKI_INSECURE")]
+        insecure: bool,
     },
     /// Show how far behind each link is, its problems, and what would prevent its promotion
     ///
@@ -48,6 +54,13 @@ pub struct LinkFile {
     /// 127.0.0.1:9690]
     #[arg(long, env = "KONTIKI_LINK_LISTEN", value_name = "ADDRESS:PORT")]
     listen: Option<SocketAddr>,
+    /// Certificate with which that address serves HTTPS, in PEM format; reloaded when it changes
+    #[arg(long, env = "KONTIKI_LINK_LISTEN_CERT", value_name = "FILE")]
+    listen_cert: Option<PathBuf>,
+    /// File with the bearer tokens that may read the status and metrics, one per line; reloaded
+    /// when it changes
+    #[arg(long, env = "KONTIKI_LINK_METRICS_TOKEN_FILE", value_name = "FILE")]
+    metrics_token_file: Option<PathBuf>,
 }
 
 /// Arguments of `kontiki link promote`.
@@ -85,16 +98,22 @@ impl LinkFile {
         let defaults =
             Defaults { bootstrap: globals.addresses(), security: globals.security.load()? };
         let mut links = Links::load(&self.file, &defaults, self.name.as_deref())?;
-        links.listen = self.listen.unwrap_or(links.listen);
+        links.port.address = self.listen.unwrap_or(links.port.address);
+        links.port.certificate_file.clone_from(&self.listen_cert);
+        links.port.token_file.clone_from(&self.metrics_token_file);
         Ok(links)
     }
 }
 
 pub(super) async fn run(command: LinkCommand, globals: &Globals) -> Result<(), CommandError> {
     match command {
-        LinkCommand::Run { file, dry_run: false } => Box::pin(serve(file.load(globals)?)).await,
-        LinkCommand::Run { file, dry_run: true } => {
-            Box::pin(dry_run(&file.load(globals)?, globals.is_json())).await
+        LinkCommand::Run { file, dry_run: is_dry_run, listen_key, insecure } => {
+            let mut links = file.load(globals)?;
+            (links.port.key_file, links.port.is_insecure) = (listen_key, insecure);
+            match is_dry_run {
+                true => Box::pin(dry_run(&links, globals.is_json())).await,
+                false => Box::pin(serve(links)).await,
+            }
         }
         LinkCommand::Status(file) => Box::pin(status(&file.load(globals)?, globals)).await,
         LinkCommand::Promote(args) => {
@@ -133,7 +152,7 @@ async fn serve(links: Links) -> Result<(), CommandError> {
 }
 
 async fn dry_run(links: &Links, is_json: bool) -> Result<(), CommandError> {
-    let all = links.dry_run().await;
+    let all = links.dry_run().await?;
     let findings =
         || all.iter().flat_map(|(link, findings)| findings.iter().map(move |it| (link, it)));
     if is_json {
@@ -155,7 +174,7 @@ async fn dry_run(links: &Links, is_json: bool) -> Result<(), CommandError> {
 }
 
 async fn status(links: &Links, globals: &Globals) -> Result<(), CommandError> {
-    let all = links.status(Duration::from_millis(globals.timeout_ms)).await;
+    let all = links.status(Duration::from_millis(globals.timeout_ms)).await?;
     if globals.is_json() {
         output::json(&json!(all))?;
     } else {
@@ -186,7 +205,11 @@ async fn status(links: &Links, globals: &Globals) -> Result<(), CommandError> {
         }
     }
     let problem = |it: &Status| match it.state {
-        State::Stopped => Some(format!("no process at {} runs link {}", links.listen, it.name)),
+        State::Stopped => {
+            let (address, name) = (links.port.address, &it.name);
+            let hint = "if it has --listen-cert, pass the same file";
+            Some(format!("no process at {address} runs link {name}; {hint}"))
+        }
         State::Failing => Some(format!("link {} is failing", it.name)),
         State::Running | State::Promoted => (it.behind_seconds > Some(it.behind_limit_seconds))
             .then(|| format!("link {} is further behind than its behind_max", it.name)),
