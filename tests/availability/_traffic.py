@@ -62,6 +62,7 @@ class Client:
             command = [*java, kind.name, str(round(INTERVAL_S * 1000))]
             command += [f"{name}={value}" for name, value in (LOGIN | settings).items()]
         login = {"KONTIKI_USER": USER, "KONTIKI_PASSWORD": PASSWORD, "no_proxy": "*"}
+        login["KONTIKI_TLS"] = "false"
         self.program = Program(system.folder / f"{kind.name}.log", *command, env=login)
         self.position = 0
         self.log: dict[str, list[tuple[float, str]]] = defaultdict(list)

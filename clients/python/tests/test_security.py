@@ -3,13 +3,14 @@ import base64
 import logging
 import subprocess
 import traceback
+from dataclasses import replace
 
 import pytest
 from cluster import Cluster
 
 import kontiki
 from kontiki import Security
-from kontiki.security import Login
+from kontiki.security import Login, implies_tls
 
 PASSWORD = "correct horse battery"
 
@@ -140,3 +141,35 @@ def test_the_asyncio_client_logs_in_for_calls_and_streams(secured, files, name):
     assert asyncio.run(use(secured.security)).type == "E"
     with pytest.raises(kontiki.UnauthenticatedError):
         asyncio.run(use(Security(tls_ca=files / "ca.crt")))
+
+
+def test_only_loopback_gets_credentials_without_tls() -> None:
+    login = Security(token="a", allow_plain_text=False)
+    for host in "localhost", "127.0.0.1", "127.8.9.1", "[::1]", "[::ffff:127.0.0.1]":
+        assert not implies_tls(login, f"{host}:1"), host
+    for host in "192.0.2.1", "[2001:db8::1]", "localhost.test", "127.0.0.1.test":
+        assert implies_tls(login, f"{host}:1"), host
+        assert not implies_tls(Security(), f"{host}:1"), host
+
+
+def test_a_remote_node_without_tls_gets_credentials_only_on_request(
+    cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kontiki.security._is_loopback", lambda address: False)
+    login = Security(user="ann", password=PASSWORD)
+
+    def create(security: Security) -> None:
+        with cluster.client(security=security) as client:
+            client.create_topic(name, exist_ok=True)
+
+    async def create_async(security: Security) -> None:
+        async with kontiki.AsyncClient(cluster.addresses, security=security) as client:
+            await client.create_topic(name, exist_ok=True)
+
+    for call in create, lambda security: asyncio.run(create_async(security)):
+        monkeypatch.delenv("KONTIKI_TLS", raising=False)
+        with pytest.raises(kontiki.InvalidError, match="KONTIKI_TLS=false"):
+            call(login)
+        call(replace(login, allow_plain_text=True))
+        monkeypatch.setenv("KONTIKI_TLS", "false")
+        call(login)

@@ -10,7 +10,8 @@ fn loaded(text: &str, only: Option<&str>) -> Result<usize, String> {
     std::fs::write(&path, text).unwrap();
     std::fs::write(directory.path().join("secret"), format!("whsec_{}\n", "A".repeat(32))).unwrap();
     let bootstrap = vec!["127.0.0.1:1".to_owned()];
-    let links = load(&path, &Defaults { bootstrap, security: Security::default() }, only);
+    let security = Security::default().allow_plain_text(false);
+    let links = load(&path, &Defaults { bootstrap, security }, only);
     links.map(|it| it.links.len()).map_err(|error| error.to_string())
 }
 
@@ -51,4 +52,20 @@ async fn a_mistake_is_reported_with_its_line() {
         assert!(error.contains(&at) && error.contains(expected), "{line}: {error}");
         assert!(!error.contains("/token") && !error.contains("ann:"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_password_goes_to_another_machine_in_plain_text_only_if_the_file_allows_it() {
+    let login = "user = 'ann'\npassword_file = 'secret'\n";
+    let source = format!("[kafka.b.source]\nbootstrap = ['HOST:1']\n{login}mechanism = 'PLAIN'\n");
+    let registry = format!("{KAFKA}[kafka.b.registry]\nurl = 'http://HOST:1'\n{login}");
+    for (text, consent) in [(&source, "tls = false"), (&registry, "allow_http = true")] {
+        assert_eq!(loaded(&text.replace("HOST", "[::1]"), None), Ok(1));
+        let remote = text.replace("HOST", "remote.test");
+        let error = loaded(&remote, None).unwrap_err();
+        assert!(error.contains("unencrypted") && error.contains(consent), "{error}");
+        assert_eq!(loaded(&format!("{remote}{consent}"), None), Ok(1));
+    }
+    let scram = source.replace("PLAIN", "SCRAM-SHA-512").replace("HOST", "remote.test");
+    assert_eq!(loaded(&scram, None), Ok(1));
 }

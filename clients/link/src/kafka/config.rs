@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_client::Security;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -46,6 +47,24 @@ struct RegistrySection {
     ca_file: Option<Spanned<PathBuf>>,
     user: Option<Spanned<String>>,
     password_file: Option<Spanned<PathBuf>>,
+    #[serde(default)]
+    allow_http: bool,
+}
+
+impl RegistrySection {
+    fn load(&self, loader: &Loader<'_>) -> Result<Registry, Error> {
+        let url = (&self.url, self.ca_file.as_ref());
+        let (url, client) = crate::http::load(loader, url, Scope::Private, REGISTRY_TIMEOUT)?;
+        let login = loader.login(&self.user, &self.password_file)?;
+        let address = format!("{}:80", url.host_str().unwrap_or_default());
+        let is_protected = url.scheme() == "https" || Security::is_loopback(&address);
+        if login.is_some() && !(is_protected || self.allow_http || loader.allows_plain_text(None)) {
+            let text = "url: the password would be sent unencrypted: use https://, or set \
+                        allow_http = true (KONTIKI_TLS=false) to allow that";
+            return Err(loader.error(&self.url, text));
+        }
+        Ok(Registry { url, client, login })
+    }
 }
 
 impl Section {
@@ -64,15 +83,7 @@ impl Section {
         };
         let include = self.groups.clone().unwrap_or_else(all);
         let rate = loader.number(("bytes_per_second", &self.bytes_per_second), 1_024..=1 << 40)?;
-        let registry = self.registry.as_ref().map(|it| {
-            let url = (&it.url, it.ca_file.as_ref());
-            let (url, client) = crate::http::load(loader, url, Scope::Private, REGISTRY_TIMEOUT)?;
-            Ok::<_, Error>(Registry {
-                url,
-                client,
-                login: loader.login(&it.user, &it.password_file)?,
-            })
-        });
+        let registry = self.registry.as_ref().map(|it| it.load(loader));
         let lists =
             [&topics.include, &self.exclude_topics, &self.copy_again].map(|it| it.join(","));
         Ok(Migration {
@@ -110,6 +121,11 @@ impl Section {
         };
         let (identity, ca_file) = (loader.identity(source)?, source.ca_file.as_ref());
         let tls = source.uses_tls().then(|| tls::client_config(loader, name, ca_file, identity));
-        Ok(Source::new(bootstrap, Connector { tls: tls.transpose()?.map(Arc::new), credentials }))
+        let allows_plain_text = loader.allows_plain_text(Some(source));
+        let connector =
+            Connector { tls: tls.transpose()?.map(Arc::new), credentials, allows_plain_text };
+        let checked = bootstrap.iter().try_for_each(|address| connector.check_address(address));
+        checked.map_err(|reason| loader.error(name, reason))?;
+        Ok(Source::new(bootstrap, connector))
     }
 }

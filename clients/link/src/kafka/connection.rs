@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
     SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::{Decodable as _, Encodable as _, HeaderVersion, Request, StrBytes};
+use kontiki_client::Security;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -32,6 +33,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub(super) struct Connector {
     pub tls: Option<Arc<ClientConfig>>,
     pub credentials: Option<Credentials>,
+    pub allows_plain_text: bool,
 }
 
 pub(super) struct Connection {
@@ -50,7 +52,21 @@ pub(super) fn check(code: i16) -> Result<(), String> {
 }
 
 impl Connector {
+    /// Fails if a login would reveal the password to the network. SCRAM never sends it.
+    pub(super) fn check_address(&self, address: &str) -> Result<(), String> {
+        let sends_password = self.credentials.as_ref().is_some_and(|it| it.mechanism == "PLAIN");
+        let is_protected = self.tls.is_some() || Security::is_loopback(address);
+        if !sends_password || is_protected || self.allows_plain_text {
+            return Ok(());
+        }
+        Err(format!(
+            "PLAIN would send the password to {address} unencrypted: in the source, set tls = \
+             true, or tls = false (KONTIKI_TLS=false) to allow that"
+        ))
+    }
+
     pub(super) async fn connect(&self, address: &str) -> Result<Connection, String> {
+        self.check_address(address)?;
         let tcp = TcpStream::connect(address).await.map_err(text)?;
         tcp.set_nodelay(true).map_err(text)?;
         let stream: Box<dyn Stream> = match &self.tls {

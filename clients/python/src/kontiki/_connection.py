@@ -33,7 +33,7 @@ from kontiki.errors import (
     UnknownOutcomeError,
     from_proto,
 )
-from kontiki.security import Login, Security, channel_credentials
+from kontiki.security import Login, Security, channel_credentials, implies_tls
 from kontiki.v1 import log_pb2
 
 R = TypeVar("R", bound=Message)
@@ -43,6 +43,10 @@ logger = logging.getLogger("kontiki")
 _REQUEST_BYTES_MAX = 80 << 20
 _METADATA_SECONDS = 60.0
 _TOPICS_CACHED_MAX = 10_000
+_IMPLIED_TLS = (
+    "credentials for another machine need TLS: enable it on the node and trust its CA (tls_ca), "
+    "or set KONTIKI_TLS=false (allow_plain_text=True) to send them unencrypted"
+)
 
 
 def backoff(failures: int, error: KontikiError) -> float:
@@ -260,6 +264,12 @@ class BaseConnection(ABC):
     @abstractmethod
     def _open(self, address: str) -> Channel: ...
 
+    def _implies_tls(self, address: str) -> bool:
+        return self._credentials is None and implies_tls(self._security, address)
+
+    def _credentials_for(self, address: str) -> grpc.ChannelCredentials | None:
+        return grpc.ssl_channel_credentials() if self._implies_tls(address) else self._credentials
+
     async def _back_off(self, delay: float) -> None:
         await self.runtime.sleep(delay)
 
@@ -279,8 +289,17 @@ class BaseConnection(ABC):
                 error = UnavailableError(f"{node.address} is unreachable: {status.details()}")
             # After a refusal, the call itself reports whether it is refused too.
             if isinstance(error, UnavailableError):
-                raise self.failed(node, error) from None
+                raise self._explain(node.address, self.failed(node, error)) from None
         node.responds = True
+
+    def _explain(self, address: str, error: KontikiError) -> KontikiError:
+        """Adds the remedy to a failed handshake, if the application did not ask for TLS."""
+        if not self._implies_tls(address) or "handshake" not in str(error).lower():
+            return error
+        # This is how gRPC reports a plaintext response. A discovered node is merely skipped.
+        if "WRONG_VERSION_NUMBER" in str(error) and address in self._bootstrap:
+            return InvalidError(f"{address} does not use TLS; {_IMPLIED_TLS}")
+        return UnavailableError(f"{error}; {_IMPLIED_TLS}")
 
     def _discover(self, response: log_pb2.MetadataResponse) -> None:
         known = dict.fromkeys([*self._bootstrap, *(n.address for n in response.nodes if n.address)])
@@ -317,7 +336,7 @@ class Connection(BaseConnection):
         return self.attempt(method, request, response_type, timeout, metadata)
 
     def _open(self, address: str) -> Channel:
-        return BlockingChannel(f"dns:///{address}", self._credentials, self._options)
+        return BlockingChannel(f"dns:///{address}", self._credentials_for(address), self._options)
 
     async def _back_off(self, delay: float) -> None:
         self.closed.wait(delay)
@@ -360,7 +379,7 @@ class AsyncConnection(BaseConnection):
         return await super().node_async()
 
     def _open(self, address: str) -> Channel:
-        return AsyncChannel(f"dns:///{address}", self._credentials, self._options)
+        return AsyncChannel(f"dns:///{address}", self._credentials_for(address), self._options)
 
     async def _probe(self, node: Node) -> None:
         """Shares one probe among the waiting tasks. Thousands of probes would time out."""

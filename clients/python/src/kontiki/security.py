@@ -2,6 +2,7 @@
 
 import base64
 import codecs
+import ipaddress
 import os
 import re
 import time
@@ -13,6 +14,7 @@ import grpc
 from kontiki.errors import InvalidError
 
 _TOKEN_CACHE_SECONDS = 10.0
+_FALSE = ("0", "false", "f", "no", "n", "off")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -20,7 +22,10 @@ class Security:
     """TLS settings and credentials. The default is unencrypted and anonymous.
 
     Attributes:
-        tls: Connect with TLS. Implied by the other `tls_` settings.
+        tls: Connect with TLS. Implied by the other `tls_` settings, and by a password or token for
+            an address that is not loopback.
+        allow_plain_text: Allow sending a password or token to another machine without TLS.
+            Default: only if the environment has `KONTIKI_TLS=false`.
         tls_ca: PEM file of the CA that signed the nodes' certificates. Default: gRPC's roots.
         tls_cert: PEM file of a client certificate.
         tls_key: PEM file of the client certificate's private key.
@@ -31,6 +36,7 @@ class Security:
     """
 
     tls: bool = False
+    allow_plain_text: bool | None = None
     tls_ca: str | Path | None = None
     tls_cert: str | Path | None = None
     tls_key: str | Path | None = None
@@ -49,7 +55,7 @@ class Security:
             return os.environ.get(f"KONTIKI_{name}") or None
 
         return cls(
-            tls=(get("TLS") or "0").lower() not in ("0", "false", "f", "no", "n", "off"),
+            tls=(get("TLS") or "0").lower() not in _FALSE,
             tls_ca=get("TLS_CA"),
             tls_cert=get("TLS_CERT"),
             tls_key=get("TLS_KEY"),
@@ -69,6 +75,25 @@ def channel_credentials(security: Security) -> grpc.ChannelCredentials | None:
     if bool(security.tls_cert) != bool(security.tls_key):
         raise InvalidError("a client certificate needs both tls_cert and tls_key")
     return grpc.ssl_channel_credentials(*(_read_pem(path) if path else None for path in files))
+
+
+def implies_tls(security: Security, address: str) -> bool:
+    """Returns whether the credentials need TLS on their way to `host:port`."""
+    allowed = security.allow_plain_text
+    if allowed is None:
+        allowed = os.environ.get("KONTIKI_TLS", "").lower() in _FALSE
+    has_login = security.user or security.token or security.token_file
+    return bool(has_login) and not allowed and not _is_loopback(address)
+
+
+def _is_loopback(address: str) -> bool:
+    # Other names are not resolved, because gRPC's own lookup could have another result.
+    host = address.rpartition(":")[0].strip("[]").lower()
+    try:
+        ip = ipaddress.ip_address(host)
+    except ValueError:
+        return host == "localhost"
+    return (getattr(ip, "ipv4_mapped", None) or ip).is_loopback
 
 
 class Login:

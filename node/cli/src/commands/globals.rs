@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use clap::{Args, ValueEnum};
-use kontiki_client::{Client, Error, Options};
+use kontiki_client::{Client, Error, Options, Security};
 use kontiki_state::settings::Unit;
 use tokio::sync::watch;
 
@@ -127,7 +127,8 @@ pub struct Globals {
 
 impl From<GlobalArgs> for Globals {
     fn from(args: GlobalArgs) -> Self {
-        let GlobalArgs { profile, yes, bootstrap, output, timeout, security } = args;
+        let GlobalArgs { profile, yes, bootstrap, output, timeout, mut security } = args;
+        security.allow_plain_text |= Security::default().allows_plain_text();
         Self {
             bootstrap,
             output,

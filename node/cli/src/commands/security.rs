@@ -14,9 +14,15 @@ use super::CommandError;
 #[serde(default)]
 #[command(next_help_heading = "Security")]
 pub struct SecurityArgs {
-    /// Connect with TLS; implied by any --tls-* flag
+    /// Connect with TLS; implied by any --tls-* flag, and by a login on another machine
     #[arg(long, global = true, hide_short_help = true, env = "KONTIKI_TLS")]
     pub(crate) tls: bool,
+    /// Allow sending a password or token to another machine without TLS; KONTIKI_TLS=false does the
+    /// same
+    #[arg(long, global = true, hide_short_help = true)]
+    // In a profile, `tls = false` is merely the default. Older releases refuse this key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) allow_plain_text: bool,
     /// CA certificate for verifying the nodes, in PEM format [default: the system's trust store]
     #[arg(
         long,
@@ -92,6 +98,7 @@ impl SecurityArgs {
         let has_certificate = is_selected("--tls-cert") || is_selected("--tls-key");
         Self {
             tls: self.tls && is_selected("--tls"),
+            allow_plain_text: self.allow_plain_text && is_selected("--allow-plain-text"),
             tls_ca: self.tls_ca.filter(|_| is_selected("--tls-ca")),
             tls_cert: self.tls_cert.filter(|_| has_certificate),
             tls_key: self.tls_key.filter(|_| has_certificate),
@@ -109,6 +116,7 @@ impl SecurityArgs {
         }
         Self {
             tls: self.tls || defaults.tls,
+            allow_plain_text: self.allow_plain_text || defaults.allow_plain_text,
             tls_ca: self.tls_ca.or(defaults.tls_ca),
             tls_cert: self.tls_cert.or(defaults.tls_cert),
             tls_key: self.tls_key.or(defaults.tls_key),
@@ -154,6 +162,7 @@ impl SecurityArgs {
         } else {
             Security::default()
         };
+        security = security.allow_plain_text(self.allow_plain_text);
         if let Some(path) = &self.tls_ca {
             security = security.authority_file(path)?;
         }
@@ -229,6 +238,15 @@ mod tests {
             assert_eq!(merged.password_file.is_some(), has_password, "{given}");
             assert_eq!(merged.tls_ca, profile.tls_ca);
         }
+    }
+
+    #[test]
+    fn a_profile_allows_plain_text_only_on_purpose() {
+        let allows = |text: &str| {
+            let profile = toml::from_str::<SecurityArgs>(text).unwrap();
+            SecurityArgs::default().or(profile).load().unwrap().allows_plain_text()
+        };
+        assert!(allows("allow_plain_text = true") && !allows("tls = false"));
     }
 
     #[test]

@@ -37,6 +37,7 @@ pub(super) const LOCAL: &[&str] = &[
     "version",
 ];
 const CONNECTION: &[&str] = &[
+    "--allow-plain-text",
     "--bootstrap",
     "--password-file",
     "--profile",

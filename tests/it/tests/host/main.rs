@@ -10,6 +10,7 @@ mod connections;
 mod default_ports;
 mod engine;
 mod full_disks;
+mod plain_text;
 mod power_loss;
 mod write_order;
 
@@ -105,6 +106,11 @@ fn main() -> ExitCode {
             "only_an_explicit_registry_port_in_use_prevents_startup",
             &network_namespaces(),
             default_ports::only_an_explicit_registry_port_in_use_prevents_startup,
+        ),
+        trial(
+            "credentials_need_tls_beyond_loopback",
+            &network_namespaces(),
+            plain_text::credentials_need_tls_beyond_loopback,
         ),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
