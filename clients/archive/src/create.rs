@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use kontiki_client::{Admin, v1};
+use kontiki_client::{Admin, latest, v1};
 
 use crate::base::{self, Base};
 use crate::contents::Contents;
@@ -26,7 +26,8 @@ pub struct CreatedBackup {
 /// fails, or `interrupt` completes before all rows are copied, its files are deleted.
 ///
 /// # Errors
-/// Fails if the cluster cannot be read, the target cannot be written, or it is interrupted.
+/// Fails if the cluster cannot be read, the target cannot be written, or it is interrupted. A
+/// cluster with an encrypted member needs a target with a key.
 pub async fn create(
     admin: &Admin,
     target: &Target,
@@ -68,6 +69,7 @@ pub(crate) async fn create_as(
     interrupt: impl Future<Output = ()>,
 ) -> Result<CreatedBackup, Error> {
     let mut interrupt = pin!(interrupt);
+    unless(&mut interrupt, check_encryption(admin, target)).await?;
     // Every backup that is listed before the cut is older, whatever its time.
     let list = async {
         let contents = if full_every.is_zero() {
@@ -107,6 +109,27 @@ pub(crate) async fn create_as(
     cut.end().await;
     draft.fenced_ms = cut.fenced_ms;
     draft.finish(copied).await
+}
+
+/// Returns, for each member of a cluster, whether the node or its volume encrypts the data.
+pub fn encrypted_members(cluster: &latest::DescribeClusterResponse) -> impl Iterator<Item = bool> {
+    let members = cluster.nodes.iter().filter(|it| it.state != i32::from(v1::NodeState::Removed));
+    members.map(|it| it.volume_encrypted || !it.encryption_key_id.is_empty())
+}
+
+/// The nodes cannot make this check, because only the client knows whether it encrypts. One
+/// encrypted member is enough: the cluster is then being converted.
+async fn check_encryption(admin: &Admin, target: &Target) -> Result<(), Error> {
+    if target.key().is_some() || target.allows_unencrypted {
+        return Ok(());
+    }
+    let cluster = admin.latest().describe_cluster(latest::DescribeClusterRequest {}).await?;
+    if encrypted_members(&cluster).any(|is_encrypted| is_encrypted) {
+        let text = "the cluster's data is encrypted, but the backup would not be: pass --key-file \
+                    (see `kontiki key generate`), or --allow-unencrypted";
+        return Err(Error::Key(text.to_owned()));
+    }
+    Ok(())
 }
 
 /// Runs `work`, unless `interrupt` completes first.

@@ -69,7 +69,7 @@ mod verify;
 mod writer;
 
 pub use self::assemble::assemble;
-pub use self::create::{CreatedBackup, create, create_incremental, record};
+pub use self::create::{CreatedBackup, create, create_incremental, encrypted_members, record};
 pub use self::error::Error;
 pub use self::listing::{BackupState, ListedBackup, NewestBackup, list, newest};
 pub use self::manifest::Manifest;

@@ -30,7 +30,8 @@ pub struct Target {
     /// The backup directory, whose writes must be synced explicitly. `None` for a bucket.
     directory: Option<PathBuf>,
     pub(crate) keys: Option<KeyFile>,
-    /// Whether an unencrypted backup is read although there are keys.
+    /// Whether an unencrypted backup is read although there are keys, or made of an encrypted
+    /// cluster.
     pub(crate) allows_unencrypted: bool,
     progress: Arc<Progress>,
 }
@@ -97,6 +98,8 @@ impl Target {
 
     /// Sets whether unencrypted backups are read despite [keys](Self::with_keys). Anyone who can
     /// write to the store can forge those.
+    ///
+    /// Without keys, it sets whether an encrypted cluster is backed up.
     #[must_use]
     pub fn with_unencrypted_allowed(self, allows_unencrypted: bool) -> Self {
         Self { allows_unencrypted, ..self }

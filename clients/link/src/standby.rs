@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kontiki_archive::standby::{self, State};
 use kontiki_archive::{CreatedBackup, Error as BackupError, Manifest, Target};
+use kontiki_client::v1::ErrorKind;
 use kontiki_client::{Admin, Client, codes};
 use kontiki_encryption::KeyFile;
 use serde::Deserialize;
@@ -43,6 +44,8 @@ pub(crate) struct Section {
     interval: Option<Spanned<String>>,
     full_every: Option<Spanned<String>>,
     credentials: Option<bool>,
+    #[serde(default)]
+    allow_unencrypted: bool,
     behind_max: Option<Spanned<String>>,
 }
 
@@ -57,6 +60,7 @@ pub(crate) struct Standby {
     interval: Duration,
     full_every: Duration,
     credentials: bool,
+    allows_unencrypted: bool,
     pub behind_max: Duration,
 }
 
@@ -105,6 +109,7 @@ impl Section {
             interval,
             full_every: full_every.unwrap_or(Duration::from_secs(86_400)),
             credentials: self.credentials.unwrap_or(true),
+            allows_unencrypted: self.allow_unencrypted,
             behind_max: loader.behind_max(&self.behind_max)?.max(behind_min),
         })
     }
@@ -191,6 +196,9 @@ impl Standby {
         schedule: &mut Schedule,
     ) -> Result<CreatedBackup, Error> {
         check_primary(state, &self.primary.metadata(&[]).await?.cluster_id)?;
+        if self.needs_encryption(state) {
+            self.check_encryption().await?;
+        }
         let full_every = if schedule.needs_full { Duration::ZERO } else { self.full_every };
         let (admin, started, stop) = (self.primary.admin(), Instant::now(), stopped(stop.clone()));
         let create = standby::create(&admin, target, full_every, self.credentials, stop);
@@ -316,8 +324,9 @@ impl Standby {
     /// A failover cannot fence the primary, and two clusters that accept writes would diverge.
     async fn check_primary_is_stopped(&self, options: &Promotion) -> Option<Finding> {
         let (mut trouble, primary) = (self.primary.trouble(), self.primary.metadata(&[]));
-        // Only the errors of a node have a code.
-        let is_from_node = |error: &kontiki_client::Error| error.code != 0;
+        // Only the errors of a node have a code. INVALID is the error for a node without TLS.
+        let is_from_node =
+            |error: &kontiki_client::Error| error.code != 0 || error.kind == ErrorKind::Invalid;
         let responds = async {
             let connections = join_all(self.primary_addresses.iter().map(TcpStream::connect));
             let is_refused = |it: &io::Result<_>| {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kontiki_archive::encrypted_members;
 use kontiki_archive::standby::{self, State};
 use kontiki_client::{Admin, latest, v1};
 use tokio::time::timeout;
@@ -15,6 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 /// The feature levels of standbys and of planned switches.
 const STANDBY_LEVEL: u32 = 9;
 const SWITCH_LEVEL: u32 = 10;
+const NOT_ENCRYPTED: &str = "the primary's disks are encrypted, but the standby's are not \
+                             encrypted: set storage.key_file on its nodes \
+                             (docs/operate/encryption.md), or allow_unencrypted = true in the link";
 
 /// The state of one of the two clusters.
 struct Side {
@@ -39,12 +43,6 @@ impl Side {
         let missing = &self.state.switch_status.as_ref()?.missing_permissions;
         let text = || format!("allow the link's user `{permission}` in the {}", self.role);
         missing.iter().any(|it| it == permission).then(text)
-    }
-
-    /// Whether a reachable node is encrypted, or is not.
-    fn has_node(&self, is_encrypted: bool) -> bool {
-        let mut nodes = self.cluster.nodes.iter().filter(|it| it.reachable);
-        nodes.any(|it| (it.volume_encrypted || !it.encryption_key_id.is_empty()) == is_encrypted)
     }
 
     /// Returns the reasons why this cluster cannot take part in a planned switch now.
@@ -132,10 +130,31 @@ impl Standby {
         }
         if let (Ok(primary), Ok(standby)) = (&primary, &standby) {
             findings.extend(compare(primary, standby, unswitchable));
+            if !self.allows_unencrypted && loses_encryption(&primary.cluster, &standby.cluster) {
+                // A planned switch may be the way out of a failing primary.
+                let refuses = self.needs_encryption(&standby.state) && unswitchable != Blocked;
+                let outcome = if refuses { Blocked } else { Warning };
+                findings.push(Finding::new("encryption", outcome, NOT_ENCRYPTED));
+            }
         }
         findings.extend(self.key_problem.iter().map(|it| Finding::new("key_file", Blocked, it)));
         findings.extend(self.left_behind());
         findings
+    }
+
+    /// Whether the link refuses an unencrypted standby of an encrypted primary. One that has data
+    /// already keeps following, because a failover would otherwise lose more and more writes.
+    pub(super) fn needs_encryption(&self, state: &State) -> bool {
+        state.backup.is_none() && !self.allows_unencrypted
+    }
+
+    pub(super) async fn check_encryption(&self) -> Result<(), Error> {
+        let primary = self.primary.admin().latest().describe_cluster(Default::default()).await?;
+        let standby = self.standby.latest().describe_cluster(Default::default()).await?;
+        if loses_encryption(&primary, &standby) {
+            return Err(Error::Conflict(NOT_ENCRYPTED.to_owned()));
+        }
+        Ok(())
     }
 
     async fn check_unused(&self, state: &State) -> Option<Finding> {
@@ -175,6 +194,13 @@ impl Standby {
     }
 }
 
+fn loses_encryption(
+    primary: &latest::DescribeClusterResponse,
+    standby: &latest::DescribeClusterResponse,
+) -> bool {
+    encrypted_members(primary).any(|it| it) && !encrypted_members(standby).all(|it| it)
+}
+
 /// A failover needs a backup. A planned switch makes its own.
 fn check_backup(state: &State, outcome: Outcome) -> Option<Finding> {
     let text = "the cluster is no standby yet: run the link until it has applied a backup";
@@ -201,11 +227,6 @@ fn compare(primary: &Side, standby: &Side, unswitchable: Outcome) -> Vec<Finding
     if new.feature_level < old.feature_level {
         let text = format!("upgrade the standby, and raise it to {}", old.feature_level);
         add("feature level", Blocked, &text);
-    }
-    if primary.has_node(true) && standby.has_node(false) {
-        let text = "the primary's disks are encrypted, but the standby's are not encrypted: set \
-                    storage.key_file on its nodes (docs/operate/encryption.md)";
-        add("encryption", Warning, text);
     }
     match primary.state.switch_status.as_ref().map_or("", |it| &it.fenced_for) {
         "" => {}

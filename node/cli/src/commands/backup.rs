@@ -13,7 +13,7 @@ use kontiki_archive::{
     BackupState, CreatedBackup, Error, ListedBackup, Manifest, NewestBackup, Target,
 };
 use kontiki_broker::FeatureLevel;
-use kontiki_client::{Admin, latest};
+use kontiki_client::Admin;
 use serde_json::{Value, json};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -70,6 +70,9 @@ pub struct CreateArgs {
     /// Encrypt the backup with the first key of this file; see `kontiki key generate`
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    /// Write an unencrypted backup although the cluster is encrypted
+    #[arg(long, conflicts_with = "key_file")]
+    allow_unencrypted: bool,
 }
 
 /// Arguments that select one backup.
@@ -121,9 +124,10 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
 }
 
 async fn create(args: CreateArgs, globals: &Globals) -> Result<(), CommandError> {
-    let CreateArgs { target, keep, incremental, full_every, key_file } = args;
+    let CreateArgs { target, keep, incremental, full_every, key_file, allow_unencrypted } = args;
     let keys = key::load_to_encrypt(key_file.as_slice())?;
-    let target = Target::open(&target, true)?.with_keys(keys);
+    let target =
+        Target::open(&target, true)?.with_keys(keys).with_unencrypted_allowed(allow_unencrypted);
     let full_every = if incremental { full_every } else { Duration::ZERO };
     let admin = globals.client()?.admin();
     let (mut first, mut second) = (Signals::new()?, Signals::new()?);
@@ -175,9 +179,6 @@ async fn finish(
     {
         output::notice(&format!("warning: the metrics do not show backup {name}: {error}"));
     }
-    if manifest.key_id.is_none() {
-        warn_of_unencrypted_backup(admin, name).await;
-    }
     warn_of_fence(name, manifest);
     let mut document = manifest_json(name, manifest);
     let mut note = format!("; writes paused for {} ms", manifest.paused_ms);
@@ -201,17 +202,6 @@ async fn finish(
         return output::json(&document);
     }
     print_summary(false, "Created", name, manifest, &note)
-}
-
-/// Warns if the nodes encrypt the data that the backup has in plain text.
-async fn warn_of_unencrypted_backup(admin: &Admin, name: &str) {
-    if let Ok(cluster) = admin.latest().describe_cluster(latest::DescribeClusterRequest {}).await
-        && cluster.nodes.iter().any(|node| !node.encryption_key_id.is_empty())
-    {
-        output::notice(&format!(
-            "warning: the cluster's data is encrypted, but backup {name} is not: pass --key-file"
-        ));
-    }
 }
 
 fn warn_of_fence(name: &str, manifest: &Manifest) {

@@ -271,7 +271,7 @@ async fn tasks_of_topics_wait_at_a_lost_batch_until_it_is_skipped() {
     expect_error(&cluster, "topic get keys a", &skip_command("keys", 1));
 
     let backups = cluster.node(1).spec.data.with_file_name("backups");
-    let backup = format!("backup create {}", backups.display());
+    let backup = format!("backup create {} --allow-unencrypted", backups.display());
     expect_error(&cluster, &backup, "topic skip-damaged");
 
     // Retention deletes the batch in `old` without a skip.

@@ -10,7 +10,7 @@ use kontiki_it::{Cluster, LaunchConfig, files, process, wait};
 use serde_json::{Value, json};
 
 use crate::command_line::expect_success;
-use crate::damaged_batches::{run, run_with, wait_for_text};
+use crate::damaged_batches::{expect_error, run, run_with, wait_for_text};
 use crate::recovery::{checksums, take_data};
 
 const KEY_FILE: &str = "KONTIKI_STORAGE__KEY_FILE";
@@ -141,6 +141,8 @@ async fn plain_and_encrypted_replicas_have_equal_digests_and_repair_each_other()
         expect_success(&run_with(&cluster, "produce log", line));
     }
     let create = format!("backup create {} --incremental --output json", target.display());
+    expect_error(&cluster, &create, "pass --key-file");
+    let create = format!("{create} --allow-unencrypted");
     let mut created = Value::Null;
     for id in [1, 2] {
         cluster.transfer_leadership(1, id).await;
