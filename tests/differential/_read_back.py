@@ -254,6 +254,9 @@ def written_permissions_read_back(session: Session) -> Observations:
     }.items():
         yield name, put(session, path, body, fields)
     yield "no host", put(session, f"permissions/nowhere/{host}", ALL, fields)
+    yield "no user", session.api("PUT", f"permissions/{host}/nobody", ALL)
+    unknown = {"permissions": [ALL | {"vhost": host, "user": "nobody"}]}
+    yield "import without user", session.api("POST", "definitions", unknown)[0]
     yield "no topic permission", read(session, topic, fields)
     everything = {"write": ".*", "read": ".*"}
     for name, body in {

@@ -13,7 +13,7 @@ use crate::cluster::RABBITMQ_VERSION;
 use crate::fields::merged;
 use crate::output::Output;
 use crate::response::Result;
-use crate::{bindings, exchanges, hosts, listing, parameters, queues, users};
+use crate::{bindings, exchanges, hosts, listing, parameters, permissions, queues, users};
 
 /// Approximate memory of the name of an exported queue.
 const NAME_BYTES: usize = 128;
@@ -105,8 +105,8 @@ fn settings(call: &RequestContext, only: Option<&str>, hosts: &[VirtualHost]) ->
         lists.extend([
             ("users", users::definitions(call)?),
             ("vhosts", hosts.iter().map(hosts::definition).collect()),
-            ("permissions", parameters::list(call, Component::Permission, None)?),
-            ("topic_permissions", parameters::list(call, Component::TopicPermission, None)?),
+            ("permissions", permissions::definitions(call, Component::Permission)?),
+            ("topic_permissions", permissions::definitions(call, Component::TopicPermission)?),
             ("global_parameters", parameters::list(call, Component::Global, None)?),
         ]);
     }

@@ -2,6 +2,8 @@
 //! unchanged; users, permissions and policies are replaced. An import is not atomic, but is safe to
 //! retry.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::try_join_all;
 use http::StatusCode;
 use kontiki_broker::Component;
@@ -12,7 +14,7 @@ use crate::bindings::BindingEndpoints;
 use crate::call::{RequestContext, Tag};
 use crate::fields::{self, merged, text};
 use crate::response::{ApiError, ApiResponse, Result};
-use crate::{exchanges, parameters, queues, user_limits, users};
+use crate::{exchanges, parameters, permissions, queues, user_limits, users};
 
 /// The cluster-wide sections of a definitions file, in import order. Each number is how many of the
 /// section's items are imported concurrently.
@@ -29,6 +31,8 @@ const VHOST_LISTS: [(&str, usize); 5] =
 const LINK_KINDS: [&str; 3] = ["shovel", "federation-upstream", "federation-upstream-set"];
 /// The query parameter with which an import leaves them out.
 const SKIP_FLAG: &str = "skip_links";
+/// The name and the password of RabbitMQ's default user.
+const GUEST: &str = "guest";
 
 pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Value) -> Result {
     call.require_tag(Tag::Administrator)?;
@@ -36,7 +40,7 @@ pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Val
     let lists =
         if only.is_some() { VHOST_LISTS.to_vec() } else { [CLUSTER_LISTS, VHOST_LISTS].concat() };
     let may_skip = call.query_flag(SKIP_FLAG);
-    let (mut body, skipped) = without_links(body);
+    let (mut body, mut skipped) = without_links(body);
     doubt_users(&mut body);
     if let Some(first) = skipped.first().filter(|_| !may_skip) {
         let [list, name, kind] =
@@ -46,11 +50,17 @@ pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Val
              to the URL"
         )));
     }
+    if only.is_none() {
+        skipped.extend(skip_users(call, &mut body)?);
+    }
     let body = &body;
     for (list, _) in &lists {
         for item in fields::list(body, list)? {
             check(list, item).map_err(|failure| with_item_context(list, item, failure))?;
         }
+    }
+    if only.is_none() {
+        check_users_exist(call, body)?;
     }
     for (list, concurrency) in lists {
         for items in fields::list(body, list)?.chunks(concurrency) {
@@ -62,7 +72,7 @@ pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Val
             .await?;
         }
     }
-    Ok(if may_skip {
+    Ok(if may_skip || !skipped.is_empty() {
         ApiResponse::Json(json!({ "skipped": skipped }))
     } else {
         ApiResponse::NoContent
@@ -108,6 +118,52 @@ fn without_links(body: &Value) -> (Value, Vec<Value>) {
     (body, skipped)
 }
 
+/// Removes the users that must not be created, with their permissions, and describes each item.
+fn skip_users(call: &RequestContext, body: &mut Value) -> Result<Vec<Value>> {
+    let administrators = call.session.list_file_administrators()?.into_iter();
+    let mut reasons =
+        BTreeMap::from_iter(administrators.map(|name| (name, "user of the administrator file")));
+    // RabbitMQ has `guest` even if a file does not list it, and allows it only from localhost.
+    // Kontiki's listeners have no such rule.
+    let guests =
+        Vec::from_iter(fields::list(body, "users")?.iter().filter(|it| it["name"] == GUEST));
+    let is_built_in = guests.is_empty() && users::find(call, GUEST)?.is_none();
+    let has_default_password = |user: &Value| {
+        let hash = user["password_hash"].as_str().unwrap_or_default();
+        is_rabbitmq_hash_of(hash, GUEST) || user["password"] == GUEST
+    };
+    if is_built_in || guests.into_iter().any(has_default_password) {
+        reasons.insert(GUEST.to_owned(), "guest with the default password");
+    }
+    let mut skipped = Vec::new();
+    for list in ["users"].into_iter().chain(permissions::LISTS) {
+        let field = if list == "users" { "name" } else { "user" };
+        let Some(items) = body.get_mut(list).and_then(Value::as_array_mut) else { continue };
+        items.retain(|item| {
+            let (vhost, name) = (&item["vhost"], item[field].as_str().unwrap_or_default());
+            let Some(reason) = reasons.get(name) else { return true };
+            skipped.push(json!({ "list": list, "vhost": vhost, "name": name, "skipped": reason }));
+            false
+        });
+    }
+    Ok(skipped)
+}
+
+/// Rejects a permission whose user is neither in the file nor in the cluster, as RabbitMQ does.
+fn check_users_exist(call: &RequestContext, body: &Value) -> Result<()> {
+    let mut names = permissions::user_names(call)?;
+    let listed = fields::list(body, "users")?.iter().filter_map(|user| user["name"].as_str());
+    names.extend(listed.map(str::to_owned));
+    for list in permissions::LISTS {
+        let is_known = |item: &Value| item["user"].as_str().is_some_and(|it| names.contains(it));
+        if let Some(item) = fields::list(body, list)?.iter().find(|item| !is_known(item)) {
+            let reason = "no such user: add it to users, or remove its permissions";
+            return Err(with_item_context(list, item, ApiError::bad_request(reason)));
+        }
+    }
+    Ok(())
+}
+
 /// Rejects RabbitMQ features that this cluster does not support. Runs before anything is changed.
 fn check(list: &str, item: &Value) -> Result<()> {
     match list {
@@ -126,9 +182,7 @@ async fn add(call: &RequestContext, only: Option<&str>, list: &str, item: &Value
     match list {
         "users" => add_user(call, name()?, item.clone()).await,
         "vhosts" => parameters::put(call, Component::Host, name()?, "", item).await,
-        "permissions" => {
-            parameters::put(call, Component::Permission, host()?, text(item, "user")?, item).await
-        }
+        "permissions" => permissions::put(call, host()?, text(item, "user")?, item).await,
         "topic_permissions" => {
             let host = fields::text_or(item, "vhost", "/")?;
             user_limits::put_topic_permission(call, host, text(item, "user")?, item).await
@@ -168,12 +222,6 @@ async fn add(call: &RequestContext, only: Option<&str>, list: &str, item: &Value
 
 async fn add_user(call: &RequestContext, name: &str, mut user: Value) -> Result {
     let hash = fields::text_or(&user, "password_hash", "")?;
-    // Do not import `guest` with its default password. RabbitMQ allows that user only from
-    // localhost, but Kontiki's gRPC and Kafka listeners have no such rule.
-    if name == "guest" && (is_rabbitmq_hash_of(hash, "guest") || user["password"] == "guest") {
-        tracing::warn!("skipped import of user guest: it has the default password");
-        return Ok(ApiResponse::NoContent);
-    }
     // Kontiki's exports contain no password hashes: keep the existing password.
     if hash.is_empty() {
         user["password_hash"] = Value::Null;
@@ -190,7 +238,7 @@ async fn add_user(call: &RequestContext, name: &str, mut user: Value) -> Result 
     }
     let response = users::put(call, name, &user).await?;
     for (host, permission) in fields::object(&user, "permissions")? {
-        parameters::put(call, Component::Permission, &host, name, &permission).await?;
+        permissions::put(call, &host, name, &permission).await?;
     }
     Ok(response)
 }

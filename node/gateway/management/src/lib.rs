@@ -39,6 +39,7 @@ mod nodes;
 pub mod options;
 mod output;
 mod parameters;
+mod permissions;
 mod ports;
 mod properties;
 mod queues;

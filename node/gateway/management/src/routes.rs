@@ -15,7 +15,7 @@ use crate::output::Output;
 use crate::response::{ApiError, ApiResponse, Result};
 use crate::{
     bindings, clients, cluster, exchanges, export, features, fields, health, hosts, import,
-    messages, nodes, parameters, queues, user_limits, users,
+    messages, nodes, parameters, permissions, queues, user_limits, users,
 };
 
 /// Writes the response to a `GET`. Lists that can be long are written row by row.
@@ -157,6 +157,7 @@ pub(crate) async fn put(call: &RequestContext, path: &[&str], body: &Value) -> R
         }
         ["feature-flags", name, "enable"] => return features::enable(call, name),
         ["user-limits", user, limit] => return user_limits::put(call, user, limit, body).await,
+        ["permissions", host, user] => return permissions::put(call, host, user, body).await,
         ["topic-permissions", host, user] => {
             users::get(call, user)?;
             return user_limits::put_topic_permission(call, host, user, body).await;

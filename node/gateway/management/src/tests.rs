@@ -18,7 +18,7 @@ const EXPORT: &str = include_str!("tests/rabbitmq.json");
 
 async fn imported() -> TestNode {
     let node = node().await;
-    assert_eq!(node.call(ROOT, "POST definitions", EXPORT).await, (204, Value::Null));
+    assert_eq!(node.call(ROOT, "POST definitions", EXPORT).await.0, 200);
     node
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kontiki_broker::access::{
-    NewUser, Origin, User, UserChange, can_have_password, parse_imported,
+    NewUser, Origin, User, UserChange, can_have_password, is_certificate_user, parse_imported,
 };
 use kontiki_broker::{Component, FeatureLevel, Kind};
 use serde_json::{Value, json};
@@ -24,11 +24,16 @@ pub(crate) fn list(call: &RequestContext) -> Result<Vec<Value>> {
     Ok(all(call)?.iter().map(|user| to_json(call, user)).collect())
 }
 
-/// Lists the users for an export. It has no passwords, so it states their origins.
+/// Lists the users for an export. It has no passwords, so it states who has one, each origin, and
+/// who is disabled. Otherwise a token or certificate could log in as the imported user.
 pub(crate) fn definitions(call: &RequestContext) -> Result<Vec<Value>> {
     let definition = |user: &Arc<User>| {
         let mut json = to_json(call, user);
         json["origin"] = user.origin.map(Origin::name).into();
+        json["has_password"] = user.password.is_some().into();
+        if user.disabled {
+            json["disabled"] = true.into();
+        }
         json
     };
     Ok(all(call)?.iter().map(definition).collect())
@@ -95,13 +100,15 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
             return Err(error.into());
         }
     }
-    let is_local = body["origin"] == "local";
-    let is_marked = (is_local || body["origin"] == "unknown" && existing.is_none())
+    let is_marked = (body["origin"] == "local"
+        || body["origin"] == "unknown" && existing.is_none())
         && password.is_empty()
         && existing.as_ref().is_none_or(|user| user.password.is_none());
-    // A user gets its roles only once it is local. Until then, a token would get them too.
-    let defers_roles = is_marked || !hash.is_empty();
-    let mut change = UserChange { name: name.clone(), ..UserChange::default() };
+    // An export can disable a user, but an old one must not enable it again.
+    let disabled = (body["disabled"] == true).then_some(true);
+    // A user gets its roles only once it is local or disabled. Until then, a token would get them.
+    let defers_roles = is_marked || !hash.is_empty() || disabled.is_some();
+    let mut change = UserChange { name: name.clone(), disabled, ..UserChange::default() };
     if existing.is_some() {
         change.password = Some(password).filter(|password| !password.is_empty());
         change.roles = Some(roles).filter(|_| !body["tags"].is_null());
@@ -112,16 +119,29 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
     }
     if !hash.is_empty() {
         session.import_password(name, hash).await?;
-    } else if is_marked && is_local && session.has_feature_level(FeatureLevel::LOCAL_USERS) {
-        session.set_user_origin(name, Origin::Local).await?;
-    } else if is_marked && can_have_password(&name) {
-        session.doubt_user(name).await?;
+    } else if is_marked {
+        mark(call, name, body, existing.is_none()).await?;
     }
-    if existing.is_some() || change.roles.is_some() {
+    if existing.is_some() || change.roles.is_some() || disabled.is_some() {
         session.alter_user(change).await?;
     }
     keep_tag_order(call, user, body).await?;
     Ok(ApiResponse::put(existing.is_some()))
+}
+
+/// Stores what an export says about a user who has no password here.
+async fn mark(call: &RequestContext, name: String, body: &Value, is_new: bool) -> Result<()> {
+    let (session, is_local) = (&call.session, body["origin"] == "local");
+    // Older exports do not tell whether a local user had a password.
+    let had_password = body["has_password"].as_bool().unwrap_or(is_new);
+    if is_local && had_password && can_have_password(&name) && !is_certificate_user(&name) {
+        session.mark_password_lost(name).await?;
+    } else if is_local && session.has_feature_level(FeatureLevel::LOCAL_USERS) {
+        session.set_user_origin(name, Origin::Local).await?;
+    } else if can_have_password(&name) {
+        session.doubt_user(name).await?;
+    }
+    Ok(())
 }
 
 /// Stores the tags as they were written, if they differ from the user's roles, which are sorted.

@@ -3,10 +3,15 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::*;
 
+fn permission(user: &str) -> Value {
+    json!({ "user": user, "vhost": "/", "configure": ".*", "write": ".*", "read": ".*" })
+}
+
 #[tokio::test]
 async fn rabbitmq_export_is_applied_and_round_trips() {
     let node = imported().await;
-    let original: Value = serde_json::from_str(EXPORT).unwrap();
+    let mut original: Value = serde_json::from_str(EXPORT).unwrap();
+    original["permissions"].as_array_mut().unwrap().retain(|it| it["user"] != "guest");
     let (_, exported) = node.call(ROOT, "GET definitions", "").await;
     for list in
         ["vhosts", "permissions", "parameters", "policies", "queues", "exchanges", "bindings"]
@@ -38,6 +43,8 @@ async fn definitions_with_unsupported_items_change_nothing() {
     for (list, item) in [
         ("parameters", json!({ "component": "shovel", "name": "x" })),
         ("topic_permissions", json!({ "user": "x" })),
+        ("topic_permissions", permission("x")),
+        ("permissions", permission("x")),
         ("policies", json!({ "name": "x", "pattern": "", "definition": { "shards": 1 } })),
     ] {
         let body = json!({ "vhosts": [{ "name": "new" }], list: [item] });
@@ -82,7 +89,7 @@ async fn an_export_of_rabbitmqctl_is_imported_from_a_form() {
     };
     assert_eq!(node.send(&headers, "POST definitions", &form("other")).await.0, 400);
     assert_eq!(node.send(&headers, "POST definitions/none", &form("file")).await.0, 404);
-    assert_eq!(node.send(&headers, "POST definitions", &form("file")).await, (204, Value::Null));
+    assert_eq!(node.send(&headers, "POST definitions", &form("file")).await.0, 200);
     assert_eq!(node.setting("vhost:shop:c", "length_max").await, "5");
     let (_, exported) = node.call(ROOT, "GET definitions/shop", "").await;
     assert_eq!(exported["limits"], json!({ "max-queues": 100 }));
@@ -140,6 +147,8 @@ async fn an_exported_user_stays_local_without_its_password() {
     let users = &new.call(ROOT, "GET definitions", "").await.1["users"];
     assert_eq!([&users[0]["origin"], &users[1]["origin"]], ["external", "local"]);
     assert_eq!(users[1]["tags"], json!(["administrator"]));
+    // A certificate would reach a user without a password.
+    assert_eq!([&users[0]["has_password"], &users[1]["has_password"]], [false, true]);
     for (product, name) in [("Kontiki", "own"), ("RabbitMQ", "rabbit")] {
         let users = ["ann", name].map(|name| json!({ "name": name, "password_hash": "" }));
         let older = json!({ "product_name": product, "users": users });
@@ -147,4 +156,73 @@ async fn an_exported_user_stays_local_without_its_password() {
     }
     let users = &new.call(ROOT, "GET definitions", "").await.1["users"];
     assert_eq!([0, 2, 3].map(|at| &users[at]["origin"]), ["external", "unknown", "external"]);
+}
+
+#[tokio::test]
+async fn no_permission_is_stored_without_its_user() {
+    let node = node::node_with(kontiki_broker::access::Options {
+        enabled: true,
+        password_iterations: 4_096,
+        administrator_file: Some("src/tests/administrators.txt".into()),
+        ..Default::default()
+    })
+    .await;
+    let names = ["guest", "admin", "app"];
+    let users = names.map(|name| json!({ "name": name, "password": name }));
+    let all = names.map(permission);
+    let mut body = json!({ "users": users, "permissions": all, "topic_permissions": all });
+    let (status, response) = node.call(ROOT, "POST definitions", &body).await;
+    let skipped = response["skipped"].as_array().unwrap().iter();
+    let skipped = Vec::from_iter(skipped.map(|it| json!([it["list"], it["name"]])));
+    let lists = ["users", "permissions", "topic_permissions"];
+    let expected = lists.map(|list| [json!([list, "guest"]), json!([list, "admin"])]).concat();
+    assert_eq!((status, skipped), (200, expected));
+    body["users"] = json!([]);
+    let (_, response) = node.call(ROOT, "POST definitions", &body).await;
+    assert_eq!(response["skipped"].as_array().unwrap().len(), 4, "{response}");
+    for (user, status) in [("typo", 400), ("guest", 400), ("admin", 204)] {
+        let request = format!("PUT permissions/%2F/{user}");
+        assert_eq!(node.call(ROOT, &request, permission(user)).await.0, status, "{user}");
+    }
+    for list in ["permissions", "topic-permissions"] {
+        let (_, stored) = node.call(ROOT, &format!("GET {list}?columns=user"), "").await;
+        assert_eq!(stored, json!([{ "user": "app" }]), "{list}");
+    }
+}
+
+#[tokio::test]
+async fn a_stored_permission_without_a_user_is_reported_but_not_exported() {
+    use kontiki_broker::{Component, Parameter, ParameterKey};
+
+    let node = node().await;
+    for (component, name, value) in [
+        (Component::Permission, "guest", permission("")),
+        (Component::Permission, "root", permission("")),
+        (Component::Permission, "planned", permission("")),
+        (Component::Owner, r#"parameter permission "planned" in "/""#, json!({ "owner": "a" })),
+    ] {
+        let (key, value) = (ParameterKey::new(component, "/", name), value.to_string());
+        node.session().set_parameter(Parameter { key, value }).await.unwrap();
+    }
+    let described = node.session().describe_cluster().await.unwrap();
+    let found = described.problems.iter().find(|it| it.kind.name() == "permissions_without_user");
+    assert!(found.unwrap().text.ends_with(r#": "guest" in "/""#), "{found:?}");
+    assert!(described.is_healthy(), "{:?}", described.problems);
+    let (_, exported) = node.call(ROOT, "GET definitions?columns=permissions", "").await;
+    assert_eq!(exported["permissions"].as_array().unwrap().len(), 1, "{exported}");
+}
+
+#[tokio::test]
+async fn an_import_leaves_a_disabled_user_disabled() {
+    use kontiki_broker::access::UserChange;
+
+    let (old, new) = (node().await, node().await);
+    old.call(ROOT, "PUT users/ann", json!({ "tags": "administrator" })).await;
+    let enabled = old.call(ROOT, "GET definitions", "").await.1;
+    let change = UserChange { name: "ann".into(), disabled: Some(true), ..Default::default() };
+    old.session().alter_user(change).await.unwrap();
+    for exported in [old.call(ROOT, "GET definitions", "").await.1, enabled] {
+        assert_eq!(new.call(ROOT, "POST definitions", exported).await.0, 204);
+        assert!(new.session().list_users("", 1).unwrap().0[0].disabled);
+    }
 }

@@ -72,7 +72,7 @@ async fn tags_and_permissions_control_access() {
 async fn changes_and_denials_are_audited() {
     let mut file = kontiki_broker::testing::AuditFile::default();
     let node = node::node_with(file.options()).await;
-    assert_eq!(node.call(ROOT, "POST definitions", EXPORT).await.0, 204);
+    assert_eq!(node.call(ROOT, "POST definitions", EXPORT).await.0, 200);
     let entries = file.take(&node.broker);
     for start in
         ["root amqp create_user user ann ok", "root amqp bind exchange vhost:shop:orders ok"]
