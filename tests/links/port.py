@@ -25,7 +25,8 @@ def get(link: Link, path: str, headers: dict[str, str], authority: Path | None =
 def check_logins(folder: Path) -> None:
     """Logins of the cluster, the token without the cluster, and TLS."""
     with Cluster(folder / "cluster", 1, secure=True) as cluster, Endpoint(folder, None) as endpoint:
-        cluster.command("queue", "create", "in")
+        cluster.command("queue", "create", "dead")
+        cluster.command("queue", "create", "in", "--set=dead_letter=dead")
         cluster.create_user("hooks", "all any link.*", "read queue in")
         cluster.create_user("watcher", "describe cluster")
         cluster.create_user("ann")
