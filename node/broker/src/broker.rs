@@ -72,6 +72,8 @@ pub struct BrokerConfig {
     pub raft: kontiki_raft::Options,
     /// Authentication and authorization settings.
     pub access: kontiki_access::Options,
+    /// The setting `sqs.account`, with which every node reads the policies of queues.
+    pub sqs_account: String,
 }
 
 impl BrokerConfig {
@@ -176,6 +178,7 @@ impl Broker {
             random,
         })?;
         let auth = Authenticator::new(&node, start.access).map_err(StartError::Access)?;
+        auth.set_sqs_account(start.sqs_account);
         let access = auth.clone();
         cluster.report_issuers(Box::new(move || (access.key_failures(), access.keyless_issuers())));
         let topics = Arc::new(Topics::new(&node));

@@ -68,6 +68,7 @@ pub fn start(disk: &Disk, begin_ms: i64) -> BrokerConfig {
         },
         raft: kontiki_raft::Options::default(),
         access: access::Options::default(),
+        sqs_account: access::policy::ACCOUNT_DEFAULT.to_owned(),
     }
 }
 

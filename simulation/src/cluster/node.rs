@@ -321,6 +321,7 @@ impl Node {
             options: self.params.broker.clone(),
             cluster: self.params.cluster.clone(),
             raft: self.params.raft.clone(),
+            sqs_account: kontiki_broker::access::policy::ACCOUNT_DEFAULT.to_owned(),
             access: kontiki_broker::access::Options::default(),
         }
     }

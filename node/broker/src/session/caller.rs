@@ -190,7 +190,10 @@ impl Caller {
     /// Starts a purge call. As in RabbitMQ, read permission is enough for an AMQP client: it could
     /// consume all of the messages anyway.
     pub(super) fn start_purge(&self, queue: &str) -> Result<Call<'_>, Error> {
-        if self.protocol == Protocol::Amqp && self.client.allowed(Right::Read, Kind::Queue, queue) {
+        if self.protocol == Protocol::Amqp
+            && self.client.allowed(Right::Read, Kind::Queue, queue)
+            && !self.client.is_denied_by_policy(Right::Delete, Kind::Queue, queue)
+        {
             let admitted = self.admit().and_then(|()| self.client.require_current_rights());
             return Call::new(self, Verb::PurgeQueue, queue, String::new).ensure(admitted);
         }

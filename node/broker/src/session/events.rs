@@ -214,8 +214,13 @@ impl Session {
     /// Returns the client for the access rules of streams, from which administrators are exempt.
     pub(super) fn stream_writer(&self) -> Option<Writer> {
         let client = &self.caller.client;
-        (!client.may_do_everything())
-            .then(|| Writer::new(client.principal().name(), client.roles()))
+        (!client.may_do_everything()).then(|| {
+            // A token or certificate that only has a local user's name must not match it.
+            let other = || format!("the token or certificate {:?}", client.principal().name());
+            let user = client.user().map_or_else(other, str::to_owned);
+            let others = client.roles().iter().cloned().chain(client.certificate_user());
+            Writer::new(&user, &others.collect::<Vec<_>>())
+        })
     }
 
     /// Audits the failure of an authorized append, if the rules of a stream have denied it.

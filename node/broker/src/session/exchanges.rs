@@ -373,13 +373,8 @@ pub(super) fn check_publications(
     let host = host::of_default_exchange(exchange);
     if host.is_none() && !exchange.is_empty() {
         caller.authorize_verb(Verb::Publish, exchange)?;
-    } else if !caller.client.may_do_everything()
-        && !host.as_ref().is_some_and(|host| caller.client.may_use_default_exchange(host))
-    {
-        for one in messages.iter() {
-            let mut keys = one.cc.iter().chain(&one.bcc).chain([&one.routing_key]);
-            keys.try_for_each(|key| caller.check_routing_key(node, host.as_deref(), key))?;
-        }
+    } else {
+        caller.check_routing_keys(node, host.as_deref(), messages)?;
     }
     headers::sanitize_all(caller.protocol, messages.iter_mut().map(|one| &mut one.message))
 }

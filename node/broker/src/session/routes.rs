@@ -10,6 +10,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use kontiki_access::{Kind, Pattern, Right};
+use kontiki_queues::exchanges::Publication;
 use kontiki_queues::{QueueSettings, Redrive};
 use kontiki_shards::dead_letter_targets::{DeadLetterRoute, TargetFinder};
 use kontiki_shards::{Code, Error, Kind as ErrorKind, Node, boxed};
@@ -78,17 +79,29 @@ impl Caller {
         self.authorize_for(verb, right, kind, name)
     }
 
-    /// Checks that the client may publish to a default exchange with routing key `key`, which names
-    /// a queue or stream. `host` is the AMQP virtual host, if any.
-    pub(super) fn check_routing_key(
+    /// Checks that the client may publish `messages` to a default exchange, where each routing key
+    /// names a queue or stream. `host` is the AMQP virtual host, if any.
+    pub(super) fn check_routing_keys(
         &self,
         node: &Node,
         host: Option<&str>,
-        key: &str,
+        messages: &[Publication],
     ) -> Result<(), Error> {
-        let mut name = host.map_or(key.into(), |host| host::native(host, key));
-        let kind = host.and_then(|_| resolve(node, &mut name)).unwrap_or(Kind::Queue);
-        self.authorize_for(Verb::Publish, Right::Write, kind, &name)
+        let client = &self.client;
+        let reaches_all = client.may_do_everything()
+            || host.is_some_and(|it| client.may_use_default_exchange(it));
+        if reaches_all && !client.is_denied_any_by_policy(Right::Write, Kind::Queue, host) {
+            return Ok(());
+        }
+        let need = if reaches_all { Requirement::NotDenied } else { Requirement::Granted };
+        let keys =
+            messages.iter().flat_map(|it| it.cc.iter().chain(&it.bcc).chain([&it.routing_key]));
+        for key in keys {
+            let mut name = host.map_or(Cow::from(key), |host| host::native(host, key));
+            let kind = host.and_then(|_| resolve(node, &mut name)).unwrap_or(Kind::Queue);
+            self.require(Verb::Publish, need, Right::Write, (kind, &name))?;
+        }
+        Ok(())
     }
 }
 
@@ -287,9 +300,13 @@ impl Session {
                 None => return require(need, (Kind::Exchange, name)),
             },
         };
-        if self.client().may_use_default_exchange(&host) {
+        let is_permitted = self.client().may_use_default_exchange(&host);
+        if is_permitted
+            && !self.client().is_denied_any_by_policy(Right::Write, Kind::Queue, Some(&host))
+        {
             return Ok(());
         }
+        let need = if is_permitted { Requirement::NotDenied } else { need };
         if let Some(key) = key {
             let (mut name, topic) = (host::native(&host, key), self.stream_topic(&host, key));
             return match resolve(&self.services.node, &mut name) {

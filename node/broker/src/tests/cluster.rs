@@ -130,6 +130,7 @@ async fn start_node(
             ..cluster::Options::default()
         },
         raft,
+        sqs_account: kontiki_access::policy::ACCOUNT_DEFAULT.to_owned(),
         access: kontiki_access::Options::default(),
     };
     let base = testing::TestNode::prepare(start).await;

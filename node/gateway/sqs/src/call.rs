@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use http::header::HOST;
 use http::request::Parts;
+use kontiki_broker::access::policy::{AccessRequest, Action, Effect, Sqs};
 use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::options::bounds::TIMEOUT_MS_DEFAULT;
 use kontiki_broker::queues::QueueInfo;
 use kontiki_broker::{FeatureLevel, Session};
 
-use crate::action::{Action, Sqs};
 use crate::fault::{Code, Fault};
 use crate::gateway::Gateway;
 use crate::options::Options;
-use crate::policy::{AccessRequest, Effect};
 use crate::wire::Input;
 
 /// Timeout of a send or publish. The protocol has no parameter for it.
@@ -127,7 +126,7 @@ impl<'a> RequestContext<'a> {
         let policy = self.gateway.policies.get_or_compile(queue, self.options())?;
         let request = self.access_request(Action::Sqs(action));
         // SNS itself delivers to the queue, so the caller's connection is irrelevant.
-        let is_secure = request.is_secure || topic.is_some();
+        let is_secure = if topic.is_some() { Some(true) } else { request.is_secure };
         policy.evaluate(&AccessRequest { topic, is_secure, ..request })
     }
 
@@ -146,7 +145,7 @@ impl<'a> RequestContext<'a> {
             endpoint: None,
             account: &self.options().account,
             // `X-Forwarded-Proto` does not count, because any client can set it.
-            is_secure: self.is_encrypted || is_exempt,
+            is_secure: Some(self.is_encrypted || is_exempt),
         }
     }
 

@@ -4,10 +4,9 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
+use kontiki_broker::access::policy::Service;
 use kontiki_broker::validation::without_index;
 use kontiki_broker::{Code as BrokerCode, Error, Kind};
-
-use crate::action::Service;
 
 /// Maximum number of characters of client input that an error message quotes.
 const QUOTED_CHARS_MAX: usize = 300;

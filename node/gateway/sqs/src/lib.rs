@@ -6,9 +6,9 @@
 //! | `request` | request handling, from body to response |
 //! | `signature` | Signature Version 4 verification |
 //! | `wire` | JSON and Query/XML behind one reader and one writer |
-//! | `action`, `fault` | the tables of actions and error codes |
+//! | `fault` | the table of error codes |
 //! | `gateway`, `call` | per-listener state; per-request context |
-//! | `policy` | queue and topic policies |
+//! | `policy` | the cache of policies; they and the actions are in `kontiki_access::policy` |
 //! | `names` | URLs, ARNs and IDs |
 //! | `message` | attributes, receipt handles and notifications |
 //! | `sqs`, `sns`, `batch` | the actions, and shared code for batch actions |
@@ -17,7 +17,6 @@
 // The broker's futures are deeply nested.
 #![recursion_limit = "256"]
 
-mod action;
 mod batch;
 mod call;
 mod fault;

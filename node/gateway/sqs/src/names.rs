@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use kontiki_broker::access::policy::is_account;
 use md5::{Digest as _, Md5};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use uuid::Uuid;
@@ -26,10 +27,6 @@ pub(crate) fn is_identifier(name: &str, max: usize) -> bool {
 pub(crate) fn is_valid_name(name: &str, fifo: bool, max: usize) -> bool {
     let stem = if fifo { name.strip_suffix(FIFO_SUFFIX) } else { Some(name) };
     name.len() <= max && stem.is_some_and(|stem| is_identifier(stem, max))
-}
-
-pub(crate) fn is_account(text: &str) -> bool {
-    text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Whether a request path ends like a queue URL, with an account and a name.

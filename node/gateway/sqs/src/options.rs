@@ -1,6 +1,7 @@
 //! Settings of the SQS and SNS listeners.
 
 use documented::DocumentedFields;
+use kontiki_broker::access::policy::{ACCOUNT_DEFAULT, is_account};
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,8 @@ pub struct Options {
     pub auth: Auth,
     /// The region used in ARNs. Clients may sign for any region. Default `us-east-1`.
     pub region: String,
-    /// The account ID used in queue URLs and ARNs: 12 digits. Default `000000000000`.
+    /// The account ID used in queue URLs and ARNs: 12 digits, the same on every node. Default
+    /// `000000000000`.
     pub account: String,
     /// Handling of queue attributes that SQS does not define: `refuse` rejects the request, as SQS
     /// does; `ignore` skips the attribute. Default `refuse`.
@@ -56,7 +58,7 @@ impl Default for Options {
         Self {
             auth: Auth::Auto,
             region: "us-east-1".to_owned(),
-            account: "000000000000".to_owned(),
+            account: ACCOUNT_DEFAULT.to_owned(),
             unknown_attributes: UnknownAttributes::Refuse,
             request_bytes_max: 8 << 20,
             body_ms: 30_000,
@@ -86,7 +88,7 @@ impl Options {
             let expected = "1 to 32 characters of a-z 0-9 -";
             return Err(invalid_text("region", &self.region, expected));
         }
-        if self.account.len() != 12 || !self.account.bytes().all(|byte| byte.is_ascii_digit()) {
+        if !is_account(&self.account) {
             return Err(invalid_text("account", &self.account, "12 digits"));
         }
         Ok(())

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, Response, header};
 use kontiki_broker::access::Right;
+use kontiki_broker::access::policy::{Action, Service, Sns, Sqs};
 use kontiki_broker::{Client, Kind};
 use kontiki_gateway::browser;
 use kontiki_gateway::http::{
@@ -15,7 +16,6 @@ use kontiki_gateway::http::{
 };
 use md5::{Digest as _, Md5};
 
-use crate::action::{Action, Service, Sns, Sqs};
 use crate::call::RequestContext;
 use crate::fault::{Code, Fault, truncated};
 use crate::gateway::Gateway;
@@ -181,7 +181,8 @@ fn authenticate(
     }
     })?;
     peer.info.charge_to(&client)?;
-    Ok(client)
+    // This gateway evaluates policies itself, action by action.
+    Ok(client.without_policy_denials())
 }
 
 /// Verifies the `Content-MD5` header, if present (RFC 1864).

@@ -20,9 +20,9 @@ mod tags;
 mod topic;
 mod topics;
 
+use kontiki_broker::access::policy::Sns;
 use kontiki_broker::exchanges::sns::{EXCHANGE_PREFIX as PREFIX, NOTIFICATION, RAW};
 
-use crate::action::Sns;
 use crate::call::RequestContext;
 use crate::fault::{Fault, truncated};
 use crate::options::UnknownAttributes;

@@ -20,7 +20,8 @@ mod settings;
 mod settle;
 mod tags;
 
-use crate::action::Sqs;
+use kontiki_broker::access::policy::Sqs;
+
 use crate::call::RequestContext;
 use crate::fault::Fault;
 use crate::wire::Writer;

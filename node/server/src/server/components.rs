@@ -206,6 +206,7 @@ pub async fn broker(
         cluster: config.cluster.clone(),
         raft: config.raft.clone(),
         access: config.access.clone(),
+        sqs_account: config.sqs.account.clone(),
     });
     started.await.map_err(|error| start_failure(error, storage))
 }

@@ -30,6 +30,7 @@ use crate::inheritance::{Inheritance, InheritanceCache};
 use crate::issuers::Issuers;
 use crate::options::Options;
 use crate::password;
+use crate::policy::{DenyingPolicies, PolicyIndex};
 use crate::rate_limit::RateLimits;
 use crate::roles::LoginKind;
 use crate::usage::Usage;
@@ -91,6 +92,7 @@ struct Inner {
     /// Incremented on every change to users, roles, rules or credential files.
     epoch: watch::Sender<u64>,
     inheritance: Mutex<InheritanceCache>,
+    policies: Mutex<PolicyIndex>,
     identities: RwLock<HashMap<IdentityKey, Cached<Identity>>>,
     logins: RwLock<HashMap<LoginKey, Cached<Login>>>,
     /// Random HMAC key for the login cache's keys, so that they do not reveal passwords.
@@ -142,6 +144,7 @@ impl Authenticator {
             failing_issuers: Gauge::default(),
             epoch: watch::channel(0).0,
             inheritance: Mutex::default(),
+            policies: Mutex::default(),
             identities: RwLock::default(),
             logins: RwLock::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>()),
@@ -201,7 +204,7 @@ impl Authenticator {
     /// Watches users, roles, rules and credential files for changes, until the node stops.
     pub async fn run(&self) {
         let mut catalog = self.0.node.catalog.watch();
-        let mut known = (self.access(), self.inheritance());
+        let mut known = (self.access(), self.inheritance(), self.policies());
         let mut last_error = String::new();
         let mut skew_ms = 0;
         // Use an interval: a sleep inside the loop would restart on every catalog change.
@@ -212,8 +215,11 @@ impl Authenticator {
                     if changed.is_err() {
                         return;
                     }
-                    let now = (self.access(), self.inheritance());
-                    if !Arc::ptr_eq(&now.0, &known.0) || !Arc::ptr_eq(&now.1, &known.1) {
+                    let now = (self.access(), self.inheritance(), self.policies());
+                    if !Arc::ptr_eq(&now.0, &known.0)
+                        || !Arc::ptr_eq(&now.1, &known.1)
+                        || !Arc::ptr_eq(&now.2, &known.2)
+                    {
                         known = now;
                         self.invalidate_caches();
                     }
@@ -276,6 +282,17 @@ impl Authenticator {
     pub(crate) fn inheritance(&self) -> Arc<Inheritance> {
         let mut cache = self.0.inheritance.lock().unwrap_or_else(PoisonError::into_inner);
         self.0.node.catalog.read(|catalog| cache.get(catalog))
+    }
+
+    /// Sets the account whose users and roles the policies of SQS and SNS name (`sqs.account`).
+    /// Call it before any client logs in.
+    pub fn set_sqs_account(&self, account: String) {
+        *self.0.policies.lock().unwrap_or_else(PoisonError::into_inner) = PolicyIndex::new(account);
+    }
+
+    fn policies(&self) -> Arc<DenyingPolicies> {
+        let mut index = self.0.policies.lock().unwrap_or_else(PoisonError::into_inner);
+        self.0.node.catalog.read(|catalog| index.get(catalog))
     }
 
     pub(crate) fn secrets(&self) -> Arc<Secrets> {

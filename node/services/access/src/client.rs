@@ -234,6 +234,11 @@ impl Client {
             }
         };
         let advice = match (self.user(), &self.identity.kind) {
+            _ if self.is_denied_by_policy(right, kind, name) => {
+                "a Deny in its SQS or SNS policy applies to every protocol, so an administrator \
+                 must change that policy"
+                    .to_owned()
+            }
             (None, LoginKind::Certificate) => format!(
                 "a certificate gets no rights of that user, so an administrator must allow it for \
                  user {:?}",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
+use std::sync::Arc;
 
 use kontiki_shards::NameFilter;
 use kontiki_state::catalog::access::{
@@ -12,6 +13,7 @@ use kontiki_state::catalog::kafka::Acl;
 use kontiki_state::catalog::{SharePartition, host};
 
 use crate::claims::{DENY_ONLY, OTHER_USER, UNKNOWN_ROLES};
+use crate::policy::Denials;
 use crate::roles::{self, CERTIFICATE, certificate_user, is_named};
 use crate::{Permission, Scope, acls};
 
@@ -122,6 +124,8 @@ pub(crate) struct Grants {
     permissions: BTreeMap<String, Vec<Permission>>,
     /// The rights on configs, if Kafka ACLs make them differ from those on the resources.
     configs: Option<Box<Self>>,
+    /// The denials of SQS and SNS policies, which also apply to administrators.
+    pub(crate) policy_denials: Option<Arc<Denials>>,
 }
 
 impl Grants {
@@ -273,14 +277,18 @@ impl Grants {
         {
             denied |= self.rights(kind, stream).1;
         }
-        (allowed, denied)
+        (allowed, denied | self.denied_by_policy(kind, name).0)
+    }
+
+    pub(crate) fn denied_by_policy(&self, kind: Kind, name: &str) -> Rights {
+        self.policy_denials.as_ref().map(|it| it.on(kind, name)).unwrap_or_default()
     }
 
     /// Whether `right` is granted on the named resource. Deny rules override allow rules. Any right
     /// on a resource implies `Describe`.
     pub(crate) fn allow(&self, right: Right, kind: Kind, name: &str) -> bool {
         if self.everything {
-            return true;
+            return !self.denied_by_policy(kind, name).has(right);
         }
         let (mut allowed, denied) = self.rights(kind, name);
         if !self.permissions.is_empty() && VHOST_KINDS.contains(&kind) && !is_share_copy(kind, name)

@@ -14,6 +14,7 @@
 //! * `roles`: decides which stored users a login reaches; `feeds`: the same for a feed's owner
 //! * `grants`: a principal's effective rights; `scope`: cluster-wide rights; `rules`: validation
 //! * `inheritance`: applies a topic's deny rules to its feeds and their queues
+//! * [`policy`]: the policies of SQS queues and SNS topics
 //! * `exposure`: the rights that a change of the catalog adds on existing objects
 //! * `permissions`, `pattern`, `pcre`: RabbitMQ-style permissions and their regular expressions
 //! * `usage`: enforces per-user quotas on connections, requests and bytes
@@ -45,6 +46,7 @@ mod password;
 mod pattern;
 mod pcre;
 mod permissions;
+pub mod policy;
 mod rate_limit;
 mod roles;
 mod rules;
@@ -55,8 +57,8 @@ mod usage;
 
 pub use kontiki_state::catalog::Origin;
 pub use kontiki_state::catalog::access::{
-    ADMINISTRATOR, AclOperation, Kind, Password, Quota, QuotaChange, ROLES, ResourceNames, Right,
-    Rights, Role, Rule, RuleRow, RuleSubject, ScramHash, USERS_MAX, User, can_have_password,
+    ADMINISTRATOR, AclOperation, Kind, Quota, QuotaChange, ROLES, ResourceNames, Right, Rights,
+    Role, Rule, RuleRow, RuleSubject, ScramHash, USERS_MAX, User, can_have_password,
 };
 pub use kontiki_state::catalog::client_quota::{
     ClientQuota, EntityName, QuotaEntity, RateChange, Traffic,

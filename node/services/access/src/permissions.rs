@@ -5,6 +5,7 @@ use kontiki_shards::Error;
 use kontiki_state::catalog::access::{Kind, Right, Rights};
 use serde::Deserialize;
 
+use crate::roles::{self, CERTIFICATE, certificate_user};
 use crate::{Client, Pattern, Scope};
 
 /// A user's rights on the queues, exchanges and topics of one virtual host.
@@ -64,10 +65,38 @@ impl Client {
         self.identity.grants.is_denied(right, kind, name)
     }
 
-    /// Whether a rule denies `right` on any name in `host`, or in any virtual host if `None`.
+    /// Whether a rule or policy denies `right` on any name in `host`, or anywhere if `None`.
     #[must_use]
     pub fn is_denied_any(&self, right: Right, kind: Kind, host: Option<&str>) -> bool {
         self.identity.grants.is_denied_any(right, kind, host)
+            || self.is_denied_any_by_policy(right, kind, host)
+    }
+
+    /// Whether the policy of an SQS queue or SNS topic denies `right` on it.
+    #[must_use]
+    pub fn is_denied_by_policy(&self, right: Right, kind: Kind, name: &str) -> bool {
+        self.identity.grants.denied_by_policy(kind, name).has(right)
+    }
+
+    /// Like [`is_denied_any`](Self::is_denied_any), for the policies of SQS and SNS alone.
+    #[must_use]
+    pub fn is_denied_any_by_policy(&self, right: Right, kind: Kind, host: Option<&str>) -> bool {
+        self.identity.grants.policy_denials.as_ref().is_some_and(|it| it.has_any(right, kind, host))
+    }
+
+    /// Returns the user that only the client's certificate reaches, if it logged in with one.
+    #[must_use]
+    pub fn certificate_user(&self) -> Option<String> {
+        roles::has(self.roles(), CERTIFICATE).then(|| certificate_user(self.principal().name()))
+    }
+
+    /// Returns the client for a gateway that evaluates the policies of SQS and SNS itself.
+    #[must_use]
+    pub fn without_policy_denials(mut self) -> Self {
+        if self.identity.grants.policy_denials.is_some() {
+            std::sync::Arc::make_mut(&mut self.identity).grants.policy_denials = None;
+        }
+        self
     }
 
     /// Whether a rule grants `right` on some name, or a permission might. Deny rules may apply.
@@ -89,7 +118,7 @@ impl Client {
     }
 
     /// Whether the client may publish to every queue of a virtual host through its default
-    /// exchange.
+    /// exchange, unless a policy denies it.
     #[must_use]
     pub fn may_use_default_exchange(&self, host: &str) -> bool {
         self.identity.grants.may_use_default_exchange(host)

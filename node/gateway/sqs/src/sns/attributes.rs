@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_broker::access::policy::{Service, TOPIC_LABEL};
 use serde_json::{Value, json};
 
 use super::topic::AuthorizedTopic;
 use super::{parse_bool, unsupported};
-use crate::action::Service;
 use crate::call::RequestContext;
 use crate::fault::Fault;
 use crate::names::FIFO_SUFFIX;
-use crate::policy::{self, Policy};
+use crate::policy;
 use crate::wire::json::parse_document;
 
 const LABEL_PREFIX: &str = "sns.";
@@ -65,7 +65,7 @@ pub(super) fn to_label(
         ("DeliveryPolicy", _) => compact()?,
         ("Policy", _) => {
             let text = compact()?;
-            let policy = Policy::parse_for(Service::Sns, &text, topic, call.options());
+            let policy = policy::parse(Service::Sns, &text, topic, call.options());
             policy.and_then(|it| call.require_level(it.feature_level())).map_err(invalid)?;
             text
         }
@@ -92,7 +92,7 @@ pub(super) async fn set(
 
 /// Returns a topic's policy, or else the default policy of SNS, which grants nothing here.
 pub(super) fn policy_of(topic: &AuthorizedTopic<'_>, account: &str) -> String {
-    topic.exchange.labels.get(policy::TOPIC_LABEL).cloned().unwrap_or_else(|| {
+    topic.exchange.labels.get(TOPIC_LABEL).cloned().unwrap_or_else(|| {
         let statement = json!({
             "Sid": "__default_statement_ID",
             "Effect": "Allow",

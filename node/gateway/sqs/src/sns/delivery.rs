@@ -2,6 +2,7 @@
 //! queue's policy takes effect at once. The publishing user is irrelevant.
 
 use kontiki_broker::access::Kind;
+use kontiki_broker::access::policy::Effect;
 use kontiki_broker::exchanges::sns::NEEDS_POLICY_LABEL;
 use kontiki_broker::exchanges::{BindingTarget, Subscriber};
 use kontiki_broker::queues::QueueInfo;
@@ -10,7 +11,6 @@ use super::topic::AuthorizedTopic;
 use crate::call::RequestContext;
 use crate::fault::{Code, Fault};
 use crate::gateway::Gateway;
-use crate::policy::Effect;
 
 /// Whether the topic with this ARN may send to a queue. `needs_policy`: only if the queue's policy
 /// allows it, because the subscriber had no permission on the queue.

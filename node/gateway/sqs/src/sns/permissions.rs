@@ -1,13 +1,13 @@
 //! `AddPermission` and `RemovePermission`, which add or remove one statement of the topic's policy.
 
 use kontiki_broker::Kind;
+use kontiki_broker::access::policy::{TOPIC_LABEL, one_or_many};
 use serde_json::{Value, json};
 
 use super::attributes;
 use super::topic::AuthorizedTopic;
 use crate::call::RequestContext;
 use crate::fault::{Code, Fault};
-use crate::policy::{TOPIC_LABEL, one_or_many};
 use crate::wire::Member;
 use crate::wire::json::parse_document;
 

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use kontiki_broker::HIDDEN;
+use kontiki_broker::access::policy::{Effect, Sqs};
 use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::exchanges::sns::{AWAITS_QUEUE_LABEL, NEEDS_POLICY_LABEL};
 use kontiki_broker::exchanges::{BindingQuery, BindingSpec, BindingTarget};
@@ -10,11 +11,9 @@ use kontiki_broker::exchanges::{BindingQuery, BindingSpec, BindingTarget};
 use super::subscription::Subscription;
 use super::topic::AuthorizedTopic;
 use super::{ATTRIBUTES, PAGE, delivery, ignores_unknown};
-use crate::action::Sqs;
 use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
 use crate::names::FIFO_SUFFIX;
-use crate::policy::Effect;
 use crate::wire::{Member, Writer};
 
 /// An SNS subscription and the bindings that implement it, oldest first. It has one binding, unless

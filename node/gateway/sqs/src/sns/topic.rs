@@ -4,18 +4,17 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use kontiki_broker::access::Kind as ResourceKind;
+use kontiki_broker::access::policy::{AccessRequest, Action, Effect, Sns};
 use kontiki_broker::exchanges::{Exchange, Labels};
 use kontiki_broker::queues::DeduplicationNamespace;
 use kontiki_broker::{FeatureLevel, Kind, Session};
 
 use super::PREFIX;
-use crate::action::{Action, Sns};
 use crate::call::RequestContext;
 use crate::fault::{Code, Fault};
 use crate::gateway::Gateway;
 use crate::message::FifoRules;
 use crate::names::{self, FIFO_SUFFIX};
-use crate::policy::{AccessRequest, Effect};
 
 const CONTENT_BASED: &str = "sns.ContentBasedDeduplication";
 const THROUGHPUT_SCOPE: &str = "sns.FifoThroughputScope";

@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
 use kontiki_broker::Kind;
+use kontiki_broker::access::policy::{Effect, Sqs};
 use kontiki_broker::queues::{Redrive, Status, Task};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::lists::QueueFilter;
-use crate::action::Sqs;
 use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
-use crate::policy::Effect;
 use crate::wire::json::parse_document;
 use crate::wire::{Member, Writer};
 
@@ -95,7 +94,7 @@ pub(super) async fn cancel(call: &RequestContext<'_>, out: &mut Writer) -> Resul
 }
 
 /// Fails if a redrive would return a message to a queue whose SQS policy denies the caller
-/// `SendMessage`. The gateway must check this, because the broker ignores SQS policies.
+/// `SendMessage`. The broker leaves the policies to this gateway in its sessions.
 async fn check_origins(call: &RequestContext<'_>, redrive: &mut Redrive) -> Result<(), Fault> {
     let denying = denying_queues(call)?;
     // If no queue's policy denies the caller, there is no need to scan the messages for their

@@ -1,15 +1,15 @@
 //! `AddPermission` and `RemovePermission`, which add or remove one statement of the queue's policy.
 
 use kontiki_broker::Kind;
+use kontiki_broker::access::policy::{LABEL, Service, Sqs, is_account, one_or_many};
 use kontiki_broker::queues::QueueSettings;
 use serde_json::{Value, json};
 
 use super::settings::{ATTEMPTS_MAX, SettingsChange, contention};
-use crate::action::Sqs;
 use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
-use crate::names::{is_account, is_identifier};
-use crate::policy::{self, Policy};
+use crate::names::is_identifier;
+use crate::policy;
 use crate::wire::Member;
 use crate::wire::json::parse_document;
 
@@ -89,8 +89,8 @@ async fn edit_policy(
         update.label("Policy", edited_policy(call, &queue, &change)?);
         update.label("LastModifiedTimestamp", call.session.wall_ms() / 1_000);
         let AuthorizedQueue { info, session } = &queue;
-        let before = info.settings.labels.get(policy::LABEL);
-        let is_unchanged = |now: &QueueSettings| now.labels.get(policy::LABEL) == before;
+        let before = info.settings.labels.get(LABEL);
+        let is_unchanged = |now: &QueueSettings| now.labels.get(LABEL) == before;
         match session
             .alter_queue_if(&info.name, update.set, update.reset, false, is_unchanged)
             .await
@@ -112,17 +112,17 @@ fn edited_policy(
     let arn = call.options().arn("sqs", &queue.info.name);
     let invalid =
         |reason| Fault::invalid(format!("The policy would be invalid. Reason: {reason}."));
-    let mut policy = match queue.info.settings.labels.get(policy::LABEL) {
+    let mut policy = match queue.info.settings.labels.get(LABEL) {
         Some(text) => Value::Object(parse_document(text).map_err(invalid)?),
         None => json!({"Version": "2008-10-17", "Id": format!("{arn}/SQSDefaultPolicy")}),
     };
-    let mut statements = policy.get("Statement").map_or(&[][..], policy::one_or_many).to_vec();
+    let mut statements = policy.get("Statement").map_or(&[][..], one_or_many).to_vec();
     change(&mut statements, &arn)?;
     let mut text = String::new();
     if !statements.is_empty() {
         policy["Statement"] = statements.into();
         text = policy.to_string();
-        Policy::parse(&text, &queue.info.name, call.options()).map_err(invalid)?;
+        policy::parse(Service::Sqs, &text, &queue.info.name, call.options()).map_err(invalid)?;
     }
     Ok(text)
 }

@@ -1,12 +1,12 @@
 //! `CreateQueue`, `GetQueueUrl`, `SetQueueAttributes`, `PurgeQueue` and `DeleteQueue`.
 
+use kontiki_broker::access::policy::Sqs;
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::queues::{Create, QueueInfo};
 use kontiki_broker::{Code as BrokerCode, FeatureLevel, Kind};
 
 use super::settings::{self, SettingsChange};
 use super::{attributes, tags};
-use crate::action::Sqs;
 use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
 use crate::names;

@@ -6,13 +6,13 @@ use std::borrow::Cow;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::FutureExt as _;
 use kontiki_broker::Code;
+use kontiki_broker::access::policy::Sqs;
 use kontiki_broker::feeds::Origin;
 use kontiki_broker::headers::properties::CORRELATION_ID;
 use kontiki_broker::queues::{Action, Message, Receive, Settle};
 use md5::{Digest as _, Md5};
 
 use super::{VISIBILITY_S_MAX, WAIT_S_MAX, attributes, offset, sequence_number};
-use crate::action::Sqs;
 use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::Fault;
 use crate::message::attributes::{Attributes, ENCODING};

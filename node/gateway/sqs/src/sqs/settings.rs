@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_broker::access::policy::Service;
 use kontiki_broker::{HIDDEN, Kind};
 
 use super::attributes::{self, RETENTION_S_MAX, lease_ms};
 use super::{DELAY_S_MAX, MESSAGE_BYTES_MAX, VISIBILITY_S_MAX, WAIT_S_MAX, dead_letters};
 use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
-use crate::policy::Policy;
+use crate::policy;
 use crate::wire::json;
 
 /// Settings that give a queue created through SQS the defaults of Amazon SQS, where those differ
@@ -214,7 +215,8 @@ fn label_value(
         "Policy" | "RedriveAllowPolicy" if value.is_empty() => String::new(),
         "Policy" => {
             let text = compact().map_err(invalid)?;
-            let policy = Policy::parse(&text, queue, call.options()).map_err(invalid)?;
+            let policy =
+                policy::parse(Service::Sqs, &text, queue, call.options()).map_err(invalid)?;
             call.require_level(policy.feature_level()).map_err(invalid)?;
             text
         }

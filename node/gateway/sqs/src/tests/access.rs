@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use kontiki_broker::BrokerConfig;
 use kontiki_broker::access::{self, Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
-use kontiki_broker::queues::Create;
+use kontiki_broker::exchanges::{Publication, Publish};
+use kontiki_broker::queues::{Create, Receive};
 use kontiki_broker::testing::{self, Disk};
+use kontiki_broker::{BrokerConfig, Listener, Protocol};
 use kontiki_state::catalog::access::{ADMINISTRATOR, WRITER};
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Value, json};
@@ -400,4 +401,55 @@ async fn only_a_new_request_for_a_missing_encryption_is_refused() {
         assert_eq!(root.sns("SetTopicAttributes", &topic_key("a")).await == OK, is_encrypted);
         assert_eq!(root.sns("SetTopicAttributes", &topic_key("")).await, OK);
     }
+}
+
+#[tokio::test]
+async fn a_denial_for_a_user_holds_in_other_protocols_and_ends_its_receives() {
+    let node = start().await;
+    let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
+    let ann = User::new(&node, "ann", &[WRITER]).await;
+    let session = async |user: &User<'_>, protocol| {
+        let key = access::Credentials::Password { name: &user.key, password: &user.secret };
+        let client = node.broker.authenticator().authenticate(key, None).await.unwrap().client;
+        node.broker.session(Listener::unnamed(protocol), client)
+    };
+    let is_denied = async |user, right, kind, name| {
+        !session(user, Protocol::Grpc).await.client().allowed(right, kind, name)
+    };
+    assert_eq!(root.call("CreateQueue", json!({"QueueName": "jobs"})).await, OK);
+
+    let running = session(&ann, Protocol::Grpc).await;
+    let wait = Receive { queue: "jobs".to_owned(), max: 1, wait_ms: 20_000, ..Default::default() };
+    let deny = root.set_policy("Deny", "role/writer", "sqs:DeleteMessage");
+    let (received, ()) = tokio::join!(Box::pin(running.receive(wait)), Box::pin(deny));
+    assert_eq!(received.unwrap_err().code, kontiki_broker::Code::PERMISSIONS_CHANGED);
+    let error =
+        session(&ann, Protocol::Amqp).await.client().may(Right::Browse, Kind::Queue, "jobs");
+    assert!(error.unwrap_err().detail.contains("SQS or SNS policy"));
+    assert!(!is_denied(&ann, Right::Write, Kind::Queue, "jobs").await);
+    assert_eq!(ann.call("ReceiveMessage", json!({})).await, OK, "SQS tells the actions apart");
+
+    root.set_policy("Deny", "user/ann", "sqs:PurgeQueue").await;
+    wait_until(async || !is_denied(&ann, Right::Read, Kind::Queue, "jobs").await).await;
+    let purged = session(&ann, Protocol::Amqp).await.purge_queue("jobs").await;
+    assert_eq!(purged.unwrap_err().kind, kontiki_broker::Kind::Denied);
+
+    root.set_policy("Deny", "user/root", "sqs:*").await;
+    wait_until(async || is_denied(&root, Right::Write, Kind::Queue, "jobs").await).await;
+    let administrator = session(&root, Protocol::Grpc).await;
+    let message = Publication { routing_key: "jobs".to_owned(), ..Default::default() };
+    let publish =
+        Publish { exchange: String::new(), messages: vec![message], timeout: crate::call::TIMEOUT };
+    let published = Box::pin(administrator.publish(publish)).await;
+    assert_eq!(published.unwrap_err().kind, kontiki_broker::Kind::Denied);
+    let reset = vec!["label.sqs.Policy".to_owned()];
+    administrator.alter_queue("jobs", [].into(), reset, false).await.unwrap();
+    wait_until(async || !is_denied(&root, Right::Write, Kind::Queue, "jobs").await).await;
+
+    assert_eq!(root.sns("CreateTopic", &[("Name", "news")]).await, OK);
+    let named = json!({"AWS": "arn:aws:iam::000000000000:user/ann"});
+    root.set_topic_policy(json!({"Effect": "Deny", "Principal": named, "Action": "sns:Publish"}))
+        .await;
+    wait_until(async || is_denied(&ann, Right::Write, Kind::Exchange, "sns.news").await).await;
+    assert!(!is_denied(&ann, Right::Read, Kind::Exchange, "sns.news").await);
 }

@@ -3,9 +3,10 @@
 use std::fmt::Display;
 use std::io::Write as _;
 
+use kontiki_broker::access::policy::{Action, Service};
+
 use super::text::escape_xml;
 use super::{Member, WireProtocol};
-use crate::action::{Action, Service};
 use crate::fault::{Code, Fault};
 
 /// A response body under construction. As in SQS, empty maps are omitted.

@@ -103,6 +103,7 @@ async fn broker(
         options: kontiki_broker::Options::default(),
         cluster: kontiki_broker::cluster::Options::default(),
         raft: kontiki_raft::Options::default(),
+        sqs_account: kontiki_broker::access::policy::ACCOUNT_DEFAULT.to_owned(),
         access: kontiki_broker::access::Options { enabled: true, ..Default::default() },
     };
     kontiki_broker::Broker::start(start).await.expect("the broker starts")

@@ -9,7 +9,7 @@ use kontiki_shards::Error;
 use kontiki_state::catalog::access::{ADMINISTRATOR, Password, Quota};
 
 use super::{Authenticator, CACHE_ENTRIES_MAX, not_authenticated};
-use crate::claims::OTHER_USER;
+use crate::claims::{DENY_ONLY, OTHER_USER};
 use crate::client::{Client, Identity, Principal};
 use crate::credential::Credential;
 use crate::grants::Grants;
@@ -208,8 +208,13 @@ impl Authenticator {
         let quota = limited.and_then(|it| it.quota).unwrap_or(self.default_quota());
         // The owner of a feed inherits no denials from it, and another user is not that owner.
         let owner = if roles::has(&roles, OTHER_USER) { "" } else { name };
+        let mut grants = self.inheritance().apply(owner, Grants::of(&access, name, &roles));
+        // Another user of that name must not escape the denials for the user's roles either.
+        let stored = user.iter().flat_map(|it| &it.roles).map(|it| format!("{DENY_ONLY}{it}"));
+        let possible: Vec<String> = roles.iter().cloned().chain(stored).collect();
+        grants.policy_denials = self.policies().denials(name, &possible);
         let identity = Arc::new(Identity {
-            grants: self.inheritance().apply(owner, Grants::of(&access, name, &roles)),
+            grants,
             usage: self.usage(account, quota),
             principal: Principal::User(name.into()),
             created_ms: user.map(|user| user.created_ms),

@@ -2,6 +2,8 @@
 //! key that a request does not have.
 
 use super::{AccessRequest, wildcard_match};
+use crate::claims::{DENY_ONLY, OTHER_USER, UNKNOWN_ROLES};
+use crate::roles::{self, CERTIFICATE, certificate_user};
 
 #[derive(Debug)]
 pub(super) struct Condition {
@@ -106,29 +108,24 @@ impl Condition {
     /// Returns `None` if the cluster cannot evaluate the condition.
     pub(super) fn holds(&self, request: &AccessRequest<'_>) -> Option<bool> {
         let text = |is: bool| if is { "true" } else { "false" };
-        let identities;
         let single = match self.key {
             ConditionKey::SourceArn => request.topic,
             ConditionKey::SourceAccount => request.topic.and(Some(request.account)),
             ConditionKey::SourceOwner => Some(request.account),
-            ConditionKey::SecureTransport => Some(text(request.is_secure)),
+            ConditionKey::SecureTransport => Some(text(request.is_secure?)),
             ConditionKey::PrincipalIsService => Some(text(request.topic.is_some())),
-            ConditionKey::Protocol => request.endpoint.and(Some("sqs")),
-            ConditionKey::Endpoint => request.endpoint,
-            ConditionKey::UserName => request.topic.is_none().then_some(request.user),
-            ConditionKey::PrincipalArn => None,
-            ConditionKey::Unknown => return None,
-        };
-        let mut actual = Vec::from_iter(single);
-        if self.key == ConditionKey::PrincipalArn && request.topic.is_none() {
-            // Another account is a role here, so its users and roles cannot be told apart.
-            let mut accounts = self.values.iter().filter_map(|arn| arn.split(':').nth(4));
-            if accounts.any(|id| id != request.account && request.roles.iter().any(|it| it == id)) {
+            ConditionKey::Protocol | ConditionKey::Endpoint if request.is_secure.is_none() => {
                 return None;
             }
-            identities = identity_arns(request);
-            actual.extend(identities.iter().map(String::as_str));
-        }
+            ConditionKey::Protocol => request.endpoint.and(Some("sqs")),
+            ConditionKey::Endpoint => request.endpoint,
+            ConditionKey::UserName | ConditionKey::PrincipalArn => None,
+            ConditionKey::Unknown => return None,
+        };
+        let is_caller = self.is_on_caller() && request.topic.is_none();
+        let identities = if is_caller { self.identities(request)? } else { Vec::new() };
+        let mut actual =
+            Vec::from_iter(single.into_iter().chain(identities.iter().map(String::as_str)));
         if self.comparison == Comparison::Null {
             actual = vec![text(actual.is_empty())];
         } else if actual.is_empty() {
@@ -146,18 +143,53 @@ impl Condition {
         Some(self.values.iter().any(matches) != self.is_negated)
     }
 
+    fn is_on_caller(&self) -> bool {
+        matches!(self.key, ConditionKey::UserName | ConditionKey::PrincipalArn)
+    }
+
+    /// Whether the condition selects or excludes particular users or roles.
+    pub(super) fn names_callers(&self) -> bool {
+        self.is_on_caller() && self.comparison != Comparison::Null
+    }
+
+    /// Returns the caller's names, or the ARNs of the caller and of its roles; `None` if they are
+    /// unknown. A user acts in all of its roles at once.
+    ///
+    /// Tokens and certificates meet only denials. A name or role that such a client may merely
+    /// have counts where it is denied, but not where it is exempt.
+    fn identities(&self, request: &AccessRequest<'_>) -> Option<Vec<String>> {
+        let (has, is_wide) = (|marker| roles::has(request.roles, marker), !self.is_negated);
+        let own = if is_wide || !has(OTHER_USER) { request.user } else { OTHER_USER };
+        let mut users = vec![own.to_owned()];
+        users.extend(has(CERTIFICATE).then(|| certificate_user(request.user)));
+        if self.key == ConditionKey::UserName {
+            return Some(users);
+        }
+        // Another account is a role here, so its users and roles cannot be told apart.
+        let mut accounts = self.values.iter().filter_map(|arn| arn.split(':').nth(4));
+        let names_roles = self.values.iter().any(|arn| !arn.contains(":user/"));
+        if accounts.any(|id| id != request.account && has(id))
+            || is_wide && names_roles && has(UNKNOWN_ROLES)
+        {
+            return None;
+        }
+        let arn =
+            |kind: &str, name: &str| format!("arn:aws:iam::{}:{kind}/{name}", request.account);
+        let roles = request.roles.iter().filter_map(|role| match role.strip_prefix(DENY_ONLY) {
+            Some(role) => is_wide.then_some(role),
+            None => {
+                (![CERTIFICATE, OTHER_USER, UNKNOWN_ROLES].contains(&&**role)).then_some(&**role)
+            }
+        });
+        let users = users.iter().map(|user| arn("user", user));
+        Some(roles.map(|role| arn("role", role)).chain(users).collect())
+    }
+
     /// Whether nodes that predate feature level 9 would find the condition invalid.
     pub(super) fn has_new_key(&self) -> bool {
         [ConditionKey::UserName, ConditionKey::PrincipalArn, ConditionKey::Unknown]
             .contains(&self.key)
     }
-}
-
-/// Returns the ARNs of the caller and of its roles. A user acts in all of its roles at once.
-fn identity_arns(request: &AccessRequest<'_>) -> Vec<String> {
-    let arn = |kind: &str, name: &str| format!("arn:aws:iam::{}:{kind}/{name}", request.account);
-    let roles = request.roles.iter().map(|role| arn("role", role));
-    roles.chain([arn("user", request.user)]).collect()
 }
 
 fn is_unevaluated_operator(operator: &str) -> bool {

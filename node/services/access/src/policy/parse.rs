@@ -4,11 +4,11 @@
 use serde_json::Value;
 
 use super::condition::Condition;
-use super::{Effect, Policy, Principal, Statement, actions_of, wildcard_match};
-use crate::action::{Action, Service, Sns};
-use crate::names::is_account;
-use crate::options::Options;
-use crate::wire::json::{self, Document};
+use super::{
+    Account, Action, Effect, Policy, Principal, Service, Sns, Statement, actions_of, wildcard_match,
+};
+
+type Document = serde_json::Map<String, Value>;
 
 /// The limits of SQS on the bytes and the statements of a policy.
 const QUEUE_LIMITS: (usize, usize) = (8_192, 20);
@@ -21,17 +21,15 @@ const UNUSED_ACTIONS: [&str; 3] =
     [RECEIVE, "sns:getdataprotectionpolicy", "sns:putdataprotectionpolicy"];
 
 impl Policy {
-    /// Compiles the policy of `queue`. The error is a message for the client.
-    pub(crate) fn parse(text: &str, queue: &str, options: &Options) -> Result<Self, String> {
-        Self::parse_for(Service::Sqs, text, queue, options)
-    }
-
-    /// Compiles the policy of the queue or topic `name`. The error is a message for the client.
-    pub(crate) fn parse_for(
+    /// Compiles the policy of the queue or topic `name`.
+    ///
+    /// # Errors
+    /// A message for the client.
+    pub fn parse(
         service: Service,
         text: &str,
         name: &str,
-        options: &Options,
+        account: Account<'_>,
     ) -> Result<Self, String> {
         let (bytes_max, statements_max) =
             if service == Service::Sqs { QUEUE_LIMITS } else { TOPIC_LIMITS };
@@ -41,7 +39,7 @@ impl Policy {
                 text.len()
             ));
         }
-        let policy = json::parse_document(text)?;
+        let policy: Document = serde_json::from_str(text).map_err(|error| error.to_string())?;
         check_elements(&policy, &["Version", "Id", "Statement"])?;
         if policy.get("Version").is_some_and(|it| it != "2012-10-17" && it != "2008-10-17") {
             return Err("Version must be 2012-10-17 or 2008-10-17".to_owned());
@@ -54,10 +52,10 @@ impl Policy {
         let mut has_new_keys = false;
         for fields in statements {
             let fields = fields.as_object().ok_or("A statement must be an object")?;
-            let statement = statement(fields, service, options)?;
+            let statement = statement(fields, service, account)?;
             let resources =
                 fields.get("Resource").map(|all| strings("Resource", all)).transpose()?;
-            let matches = matches_resource(resources, service, name, &options.account);
+            let matches = matches_resource(resources, service, name, account.id);
             is_extended |= matches.is_err()
                 || statement.principals.is_empty()
                 || statement.conditions.iter().any(|condition| condition.is_extended)
@@ -73,6 +71,22 @@ impl Policy {
         }
         Ok(Self { statements: compiled, is_invalid: false, is_extended, has_new_keys })
     }
+
+    /// Returns the replacement for an invalid policy in other protocols. It denies everything to
+    /// the users and roles, of any account, that are the `Principal` of a `Deny`.
+    pub(super) fn deny_named(service: Service, text: &str) -> Self {
+        let policy: Value = serde_json::from_str(text).unwrap_or_default();
+        let denials = one_or_many(&policy["Statement"]).iter().filter(|it| it["Effect"] == "Deny");
+        let arns = denials.flat_map(|it| one_or_many(&it["Principal"]["AWS"]));
+        let named = |arn: &str| principal("AWS", arn, arn.split(':').nth(4)?);
+        let named = arns.filter_map(|arn| named(arn.as_str()?));
+        Self::deny(service, named.filter(Principal::is_user_or_role).collect())
+    }
+}
+
+/// Whether `text` is the id of an AWS account.
+pub fn is_account(text: &str) -> bool {
+    text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Returns the name of a service in actions and ARNs.
@@ -83,7 +97,11 @@ fn prefix(service: Service) -> &'static str {
     }
 }
 
-fn statement(fields: &Document, service: Service, options: &Options) -> Result<Statement, String> {
+fn statement(
+    fields: &Document,
+    service: Service,
+    account: Account<'_>,
+) -> Result<Statement, String> {
     check_elements(fields, &["Sid", "Effect", "Principal", "Action", "Resource", "Condition"])?;
     let field = |name: &str| fields.get(name).ok_or_else(|| format!("{name} is missing"));
     let effect = match field("Effect")?.as_str() {
@@ -94,9 +112,9 @@ fn statement(fields: &Document, service: Service, options: &Options) -> Result<S
     // AWS accepts a statement without a principal. It allows nobody anything.
     let principals = match fields.get("Principal") {
         None if effect == Effect::Allow => Vec::new(),
-        Some(_) | None => principals(field("Principal")?, &options.account)?,
+        Some(_) | None => principals(field("Principal")?, account.id)?,
     };
-    let conditions = fields.get("Condition").map(|all| conditions(all, &options.region));
+    let conditions = fields.get("Condition").map(|all| conditions(all, account.region));
     Ok(Statement {
         effect,
         principals,
@@ -229,7 +247,7 @@ fn check_elements(fields: &Document, known: &[&str]) -> Result<(), String> {
 }
 
 /// Returns `value` as a list: policies allow a single element in place of any list.
-pub(crate) fn one_or_many(value: &Value) -> &[Value] {
+pub fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 

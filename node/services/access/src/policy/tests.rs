@@ -3,6 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 
 const ACCOUNT: &str = "000000000000";
+const OWN: Account<'_> = Account { id: ACCOUNT, region: "us-east-1" };
 const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000:news";
 
 /// Returns a statement that allows anyone to send, with `fields` overridden.
@@ -13,7 +14,7 @@ fn statement(fields: &Value) -> Value {
 }
 
 fn parse(statements: &Value) -> Result<Policy, String> {
-    Policy::parse(&json!({"Statement": statements}).to_string(), "jobs", &Options::default())
+    Policy::parse(Service::Sqs, &json!({"Statement": statements}).to_string(), "jobs", OWN)
 }
 
 fn decide(statements: &Value, topic: Option<&str>) -> Option<Effect> {
@@ -31,7 +32,7 @@ fn request(action: Action) -> AccessRequest<'static> {
         topic: None,
         endpoint: None,
         account: ACCOUNT,
-        is_secure: false,
+        is_secure: Some(false),
     }
 }
 
@@ -90,8 +91,6 @@ fn unsupported_elements_are_rejected_by_name() {
         let reason = parse(&statement(&fields)).unwrap_err();
         assert!(reason.contains(named), "{reason}");
     }
-    let twice = Policy::parse(r#"{"Statement":[],"Statement":[]}"#, "jobs", &Options::default());
-    assert!(twice.unwrap_err().contains("duplicate key"));
 }
 
 #[test]
@@ -161,29 +160,11 @@ fn the_default_policy_of_a_topic_grants_nothing() {
         let actions = ["SNS:Publish", "SNS:Receive"];
         let fields = json!({"Action": actions, "Resource": TOPIC, "Condition": condition});
         let text = json!({"Statement": statement(&fields)}).to_string();
-        let policy = Policy::parse_for(Service::Sns, &text, "news", &Options::default()).unwrap();
+        let policy = Policy::parse(Service::Sns, &text, "news", OWN).unwrap();
         policy.evaluate(&request(Action::Sns(Sns::PublishBatch)))
     };
     assert_eq!(publish(json!({"StringEquals": {"AWS:SourceOwner": ACCOUNT}})), None);
     assert_eq!(publish(json!({})), Some(Effect::Allow));
-}
-
-#[test]
-fn the_cache_keeps_all_current_policies_and_drops_replaced_ones() {
-    let (cache, options) = (PolicyCache::default(), Options::default());
-    let queue = |id| {
-        let labels = [(LABEL.to_owned(), r#"{"Statement":[]}"#.to_owned())].into();
-        let settings = Arc::new(QueueSettings { labels, ..QueueSettings::default() });
-        let name = String::new();
-        QueueInfo { id, name, created_ms: 0, settings_version: 1, message_bytes_max: 0, settings }
-    };
-    let current: Vec<_> = (0..2_000).map(queue).collect();
-    let first = cache.get_or_compile(&current[0], &options).unwrap();
-    for one in current.iter().cloned().chain((2_000..20_000).map(queue)) {
-        cache.get_or_compile(&one, &options).unwrap();
-    }
-    assert!(Arc::ptr_eq(&first, &cache.get_or_compile(&current[0], &options).unwrap()));
-    assert!(cache.queues.read().unwrap().len() < 10_000);
 }
 
 #[test]

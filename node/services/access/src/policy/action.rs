@@ -1,23 +1,27 @@
 //! The SQS and SNS actions.
 
-use kontiki_broker::access::Right;
+use kontiki_state::catalog::access::Right;
 
 /// The AWS service that an action belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Service {
+pub enum Service {
+    /// Queues.
     Sqs,
+    /// Topics.
     Sns,
 }
 
 macro_rules! actions {
     ($service:ident: $($action:ident $right:ident $has_result:literal,)*) => {
+        /// An action of one service.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(crate) enum $service { $($action,)* }
+        pub enum $service { $(#[doc = stringify!($action)] $action,)* }
 
         impl $service {
-            pub(crate) const ALL: &[Self] = &[$(Self::$action,)*];
+            pub(super) const ALL: &[Self] = &[$(Self::$action,)*];
 
-            pub(crate) fn named(name: &str) -> Option<Self> {
+            /// Returns the action with this name.
+            pub fn named(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|action| action.row().0 == name)
             }
 
@@ -81,38 +85,43 @@ actions! { Sns:
 impl Sqs {
     /// Returns the name under which access policies refer to this action. For example,
     /// `SendMessageBatch` is authorized as `SendMessage`.
-    pub(crate) fn permission(self) -> &'static str {
+    pub fn permission(self) -> &'static str {
         self.row().0.trim_end_matches("Batch")
     }
 }
 
 /// An SQS or SNS action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Action {
+pub enum Action {
+    /// An action of SQS.
     Sqs(Sqs),
+    /// An action of SNS.
     Sns(Sns),
     /// The only action of STS. Its responses and errors have the format of SNS.
     GetCallerIdentity,
 }
 
 impl Action {
-    pub(crate) fn service(self) -> Service {
+    /// Returns the service whose format the response has.
+    pub fn service(self) -> Service {
         match self {
             Self::Sqs(_) => Service::Sqs,
             Self::Sns(_) | Self::GetCallerIdentity => Service::Sns,
         }
     }
 
-    pub(crate) fn name(self) -> &'static str {
+    /// Returns the name in requests.
+    pub fn name(self) -> &'static str {
         self.row().0
     }
 
-    pub(crate) fn right(self) -> Right {
+    /// Returns the permission that the action needs on its queue or exchange.
+    pub fn right(self) -> Right {
         self.row().1
     }
 
     /// Whether the action reads or changes only configuration, and no messages.
-    pub(crate) fn is_configuration(self) -> bool {
+    pub fn is_configuration(self) -> bool {
         match self {
             Self::Sqs(Sqs::PurgeQueue) => false,
             Self::Sqs(_) => !matches!(self.right(), Right::Read | Right::Write),
@@ -121,7 +130,7 @@ impl Action {
     }
 
     /// Whether the action's XML response has a result element.
-    pub(crate) fn has_result(self) -> bool {
+    pub fn has_result(self) -> bool {
         self.row().2
     }
 
