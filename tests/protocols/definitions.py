@@ -25,6 +25,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 PAGES = ["operate/apply.md", "reference/apply.md"]
 FLAGS = ["--set=storage.free_bytes_min=0", "--set=segments.preallocate=false"]
 TOPIC = "arn:aws:sns:us-east-1:000000000000:news"
+OWNER = 'owner = "shop"\n'
 POLICY = {"pattern": "^work", "definition": {"max-length": 500}}
 ACL = (admin.ResourceType.TOPIC, "cli", admin.ResourcePatternType.PREFIXED, "User:ann")
 GRANT = ("*", admin.AclOperation.DESCRIBE_CONFIGS, admin.AclPermissionType.ALLOW)
@@ -166,11 +167,12 @@ def use(it: Cluster, file: str) -> None:
     append(it, b"c")
     with it.events.read_subscription_to_stream("billing", "cart-1", timeout=60) as read:
         assert next(read).data == b"c"
-    assert it.run("apply - --prune", file) == "No changes\n"
+    assert it.run("apply - --prune", OWNER + file) == "No changes\n"
     channel.connection.close()
 
 
-def edit(it: Cluster, file: str) -> None:
+def edit(it: Cluster, exported: str) -> None:
+    file = OWNER + exported
     shorter = file.replace('"30d"', '"1d"')
     assert it.run("apply - --dry-run", shorter) == blocks("text")[1]
     shorter += '[[queue]]\nname = "shop.refunds"\n'
@@ -178,14 +180,14 @@ def edit(it: Cluster, file: str) -> None:
     wrong = blocks("toml")[0].replace('billing"\nkey', 'biling"\nkey')
     errors = it.run("apply -", wrong + '[[topic]]\nname = "new"\n', status=2)
     assert errors.replace("standard input", "definitions.toml") == blocks("text")[2]
-    assert it.run("export") == file
+    assert it.run("export") == exported
     it.run("apply - --allow-data-loss", shorter)
     assert "deleted 0" in it.run("apply -", file)
     it.run("apply - --prune --allow-data-loss", "# nothing", status=2)
     it.run("apply - --allow-data-loss", 'owner = "shop"', status=2)
     it.run("apply - --prune", file, status=4)
     assert "deleted 1" in it.run("apply - --prune --allow-data-loss", file)
-    assert it.run("export") == file
+    assert it.run("export") == exported
 
     # The gateway applies a new policy to the queue, and the file does not revert that.
     longer = file.replace('"definition":{"max-length":5', '"definition":{"max-length":9')
@@ -237,7 +239,7 @@ def confirm(it: Cluster, profiles: Path) -> None:
     profiles.write_text(f'[profiles.prod]\nbootstrap = ["{it.at["client"]}"]\nconfirm = true\n')
     env = {"KONTIKI_PROFILES_FILE": str(profiles)}
     topic = '[[topic]]\nname = "keys"\npartitions = '
-    rule = '[[rule]]\nwho = "eve"\ndeny = ["read"]\nkind = "topic"\nname = "keys"'
+    rule = 'owner = "keys"\n[[rule]]\nwho = "eve"\ndeny = ["read"]\nkind = "topic"\nname = "keys"'
     it.run("apply - --profile prod", topic + "1", 0, **env)
     for text, effect in (topic + "2", "partitions of keys"), (rule, "revokes access"):
         assert effect in it.run("apply - --profile prod", text, 4, **env)
@@ -247,7 +249,7 @@ def confirm(it: Cluster, profiles: Path) -> None:
 def plan_in_bounded_memory(it: Cluster) -> None:
     """Plans a file at the limits, and refuses a larger one, within 512 MiB."""
     binding = '[[binding]]\nexchange = "amq.direct"\nqueue = "none"\nkey = "{:0>250}"\n'
-    script = 'ulimit -d 524288; exec "$0" apply - --dry-run'
+    script = 'ulimit -d 524288; exec "$0" apply - --dry-run --default-owner=large'
     for count, expected in (100_000, "does not exist"), (110_000, "split it"):
         done = subprocess.run(
             ["sh", "-c", script, it.node.binary],
@@ -277,15 +279,17 @@ with tempfile.TemporaryDirectory() as one, DevCluster(Path(one), *FLAGS, nodes=1
     cluster.run("apply -", blocks("toml")[0])
     assert cluster.run("apply -", blocks("toml")[0]) == "No changes\n"
     exported, originals = cluster.run("export"), described(cluster)
-    assert cluster.run("apply - --prune", exported) == "No changes\n"
+    assert 'add the line owner = "shop"' in cluster.run("apply -", exported, status=2)
+    assert "Created 0, " in cluster.run("apply - --prune --default-owner=shop", exported)
+    assert cluster.run("export") == exported
     leave_behind(cluster)
     declare_a_filled_topic(cluster)
     del cluster
 with tempfile.TemporaryDirectory() as two, DevCluster(Path(two), *FLAGS, nodes=1) as node:
     cluster = Cluster(node)
-    print(cluster.run("apply -", exported).splitlines()[-1])
+    print(cluster.run("apply -", OWNER + exported).splitlines()[-1])
     assert cluster.run("export") == exported
-    assert cluster.run("apply -", exported) == "No changes\n"
+    assert cluster.run("apply -", OWNER + exported) == "No changes\n"
     for original, copy in zip(originals, described(cluster), strict=True):
         assert original and original == copy, (original, copy)
     use(cluster, exported)

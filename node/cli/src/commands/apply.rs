@@ -22,13 +22,15 @@ use crate::invocation::destructive;
 /// Make topics, queues, exchanges, schemas and rules match a file
 ///
 /// The whole file is validated before the first change. A setting that the file omits is reset to
-/// its default. A file that begins with `owner = "NAME"` owns the objects that it defines: its
-/// omitted rules, bindings and permissions are always deleted, and the plan names its other omitted
-/// objects. The plan also says which existing objects it opens, and to whom. Requires the role
-/// `administrator`.
+/// its default. A file that begins with `owner = "NAME"` owns the objects that it defines. Rules,
+/// bindings and permissions need an owner, and are deleted once its file omits them. The plan names
+/// the other omitted objects, and says which existing objects it opens, and to whom. Requires the
+/// role `administrator`.
 #[derive(Debug, Args)]
 #[command(after_long_help = "\
 Example file:
+  owner = \"shop\"
+
   [[topic]]
   name = \"orders\"
   partitions = 6
@@ -47,7 +49,10 @@ pub struct ApplyArgs {
     /// Validate the file and show the changes, without making them
     #[arg(long)]
     dry_run: bool,
-    /// Also delete the objects that the file does not define; with an owner, only its own
+    /// Owner of the file, unless the file names one
+    #[arg(long, value_name = "NAME")]
+    default_owner: Option<String>,
+    /// Also delete the other objects of the file's owner that the file no longer defines
     #[arg(long)]
     prune: bool,
     /// Limit --prune to names with this prefix; an owner's omitted rules, bindings and permissions
@@ -102,18 +107,10 @@ pub(super) async fn export(args: ExportArgs, globals: &Globals) -> Result<(), Co
 }
 
 pub(super) async fn run(args: ApplyArgs, globals: &Globals) -> Result<(), CommandError> {
-    let (file, definitions) = File::read(&args.file)?;
+    let (file, definitions) = File::read(&args.file, args.default_owner)?;
     let mut request = latest::PlanDefinitionsRequest::default();
     request.definitions = definitions;
-    // An owner's rules, bindings and permissions are deleted even without --prune.
-    let deletes = args.prune || !request.definitions.is_empty();
-    if file.is_empty() && deletes && args.prefix.is_none() {
-        return Err(CommandError::usage(if args.prune {
-            "the file defines nothing, so --prune would delete everything: add --prefix"
-        } else {
-            "the file defines nothing: to delete its owner's objects, add --prune and --prefix"
-        }));
-    }
+    let may_be_truncated = file.is_empty() && args.prefix.is_none();
     request.prune = args.prune.then(|| scope(args.kind, args.prefix));
     let admin = globals.client()?.admin().latest();
     let plan = admin.plan_definitions(request).await?;
@@ -121,6 +118,11 @@ pub(super) async fn run(args: ApplyArgs, globals: &Globals) -> Result<(), Comman
     let located =
         errors.iter().map(|it| format!("{}: {}", file.place(it.index, &it.key), it.message));
     file::refuse(&located.collect::<Vec<_>>())?;
+    if may_be_truncated && !changes.is_empty() {
+        return Err(CommandError::usage(
+            "the file defines nothing: to delete its owner's objects, add --prune and --prefix",
+        ));
+    }
     let printed = report::plan(&plan, &file, globals.is_json());
     // A closed pipe must not end the command with success before its changes are made.
     printed.or_else(|error| if error.is_closed_pipe() { Ok(()) } else { Err(error) })?;

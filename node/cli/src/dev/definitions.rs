@@ -58,7 +58,11 @@ impl Definitions {
             command.env_remove(name);
         }
         let status = command
-            .args(["apply", &format!("--bootstrap={}", super::local(node.port))])
+            .args([
+                "apply",
+                "--default-owner=dev",
+                &format!("--bootstrap={}", super::local(node.port)),
+            ])
             .args(authority.map(|path| format!("--tls-ca={}", path.display())))
             .arg("--")
             .arg(&self.file)

@@ -62,9 +62,9 @@ pub fn export<'a>(
 }
 
 /// Returns the changes that make the cluster match `definitions`, which are JSON texts, or else
-/// their problems. One text may name their [`Owner`]. The objects in `prune` that have the same
-/// owner and no definition are deleted, and so are all such rules, bindings and permissions of an
-/// owner.
+/// their problems. One text may name their [`Owner`], which rules, bindings, permissions and
+/// `prune` require. Of the owner's objects without a definition, those three kinds and all in
+/// `prune` are deleted.
 ///
 /// # Errors
 /// As [`export`].

@@ -115,6 +115,13 @@ pub(crate) fn run(
     let (wanted, titles) = planner.read(definitions);
     let Omitted { deleted, kept } =
         Omitted::new(planner.catalog, &titles, planner.owner.as_ref(), prune);
+    let defined = wanted.iter().map(|(_, one)| one);
+    if planner.owner.is_none()
+        && let Some(reason) =
+            pruning::missing_owner(defined, &kept, prune.is_some(), planner.catalog)
+    {
+        planner.refuse(None, "no owner", invalid(reason));
+    }
     wanted.iter().for_each(|entry| planner.add(entry));
     if planner.problems.is_empty() {
         planner.prune(deleted.into_iter().map(|one| (None, one)).collect(), &wanted);

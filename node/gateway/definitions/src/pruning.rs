@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_state::catalog::Catalog;
-use kontiki_state::settings::DEFAULT_EVENT_STORE;
 
-use crate::edit::Object as _;
 use crate::kinds::binding::Binding;
 use crate::kinds::subscription::Subscription;
 use crate::ownership::{Owner, owner_of, record_name};
@@ -39,17 +37,39 @@ impl Omitted {
             records.retain(|record| !in_use.contains(&record.object));
         }
         let is_deleted = |one: &Definition| {
-            // The cluster creates the default event store by itself.
-            let is_built_in = owner.is_none()
-                && matches!(one, Definition::Topic(it) if it.name() == DEFAULT_EVENT_STORE);
-            owner_of(one, catalog).as_ref() == owner.map(|it| &it.name)
-                && (is_pruned(one, prune) && !is_built_in
-                    || owner.is_some() && one.is_replaceable())
+            owner.is_some_and(|it| owner_of(one, catalog).as_ref() == Some(&it.name))
+                && (is_pruned(one, prune) || one.is_replaceable())
         };
         let (mut deleted, kept): (Vec<_>, Vec<_>) = omitted.into_iter().partition(is_deleted);
         deleted.extend(records.into_iter().map(|record| Definition::Ownership(Box::new(record))));
         Self { deleted, kept }
     }
+}
+
+/// Returns the reason why a file needs an owner. Without one, nothing records what it has defined,
+/// so it cannot withdraw anything.
+pub(crate) fn missing_owner<'a>(
+    mut defined: impl Iterator<Item = &'a Definition> + Clone,
+    kept: &'a [Definition],
+    prunes: bool,
+    catalog: &Catalog,
+) -> Option<String> {
+    let owners: BTreeSet<_> = defined.clone().filter_map(|one| owner_of(one, catalog)).collect();
+    // The file may have lost its owner together with its last rule.
+    let stranded = kept.iter().filter(|one| one.is_replaceable()).find_map(|one| {
+        owner_of(one, catalog).filter(|name| owners.contains(name)).map(|name| (one, name))
+    });
+    let mut name = owners.first().map_or("NAME", String::as_str);
+    let reason = if let Some(one) = defined.find(|one| one.is_replaceable()) {
+        format!("a file with a {} needs one, so that removing it takes effect", one.kind())
+    } else if prunes {
+        "--prune deletes only the objects of the file's owner".to_owned()
+    } else {
+        let (one, owner) = stranded.as_ref()?;
+        name = owner;
+        format!("the file defines objects of {name:?}, but not its {:.256}", one.title())
+    };
+    Some(format!("{reason}: add the line owner = {name:?} before the first table"))
 }
 
 /// Returns the objects of an export, and the owner's routes to missing or temporary queues.
@@ -117,7 +137,8 @@ pub(crate) fn describe_kept(
     for Change { index, definition, report, .. } in changes.iter() {
         if index.is_none() {
             dependents.insert(definition.title(), Vec::new());
-        } else if report.is_new {
+        } else if report.is_new || definition.is_replaceable() {
+            // Adopting a rule names the earlier forms that a file without an owner has left.
             alike.extend(definition.likenesses().into_iter().map(|key| (key, Vec::new())));
         }
     }
@@ -147,7 +168,7 @@ pub(crate) fn describe_kept(
         if index.is_none() {
             let found = named(dependents.get(&definition.title()).into_iter());
             report.warnings.extend(found.map(|it| format!("needed outside the file by {it}")));
-        } else if report.is_new {
+        } else {
             let found = named(definition.likenesses().iter().filter_map(|key| alike.get(key)));
             report.warnings.extend(found.map(|it| format!("not in the file, and stays: {it}")));
         }

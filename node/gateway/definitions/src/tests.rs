@@ -30,8 +30,19 @@ fn texts(file: &str) -> Vec<String> {
 
 /// Returns the texts of a file with an owner.
 fn owned(name: &str, file: &str) -> Vec<String> {
-    let owner = Owner { name: name.to_owned(), previous: None };
-    texts(file).into_iter().chain([owner.to_json()]).collect()
+    with_owner(name, texts(file))
+}
+
+fn with_owner(name: &str, mut texts: Vec<String>) -> Vec<String> {
+    texts.push(Owner { name: name.to_owned(), previous: None }.to_json());
+    texts
+}
+
+/// Creates objects that no file owns, as a client or the file of an earlier release does.
+async fn create(session: &Session, file: &str) {
+    for text in texts(file) {
+        apply(session, &text, false, false).await.unwrap();
+    }
 }
 
 /// Returns only the changes of a plan.
@@ -67,14 +78,14 @@ async fn converge(session: &Session, texts: &[String], prune: Option<&Scope>) ->
 
 async fn filled() -> Session {
     let session = start().await;
-    assert_eq!(converge(&session, &texts(ALL), None).await.len(), texts(ALL).len());
+    assert_eq!(converge(&session, &owned("shop", ALL), None).await.len(), texts(ALL).len());
     session
 }
 
 /// Returns the sample with one replacement.
 fn edited(old: &str, new: &str) -> Vec<String> {
     assert_eq!(ALL.matches(old).count(), 1, "{old}");
-    texts(&ALL.replace(old, new))
+    owned("shop", &ALL.replace(old, new))
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,8 +101,9 @@ async fn an_export_has_every_field_and_recreates_the_cluster() {
     for wanted in texts(ALL).iter().map(without_id) {
         assert!(found.contains(&wanted), "{wanted} is not in {file:#?}");
     }
-    assert!(converge(&first, &file, Some(&Scope::default())).await.is_empty());
-    converge(&second, &file.iter().rev().cloned().collect::<Vec<_>>(), None).await;
+    let reversed = with_owner("shop", file.iter().rev().cloned().collect());
+    assert!(converge(&first, &reversed, Some(&Scope::default())).await.is_empty());
+    converge(&second, &reversed, None).await;
     assert_eq!(exported(&second).await, file);
     assert_eq!(second.schema_config("order").await.unwrap().own.mode, None);
 }
@@ -174,7 +186,7 @@ async fn only_a_change_that_can_drop_data_needs_consent() {
         assert_eq!(result.err().map(|error| error.kind), is_lossy.then_some(Kind::Conflict));
         assert_eq!(exported(&session).await == original, is_lossy);
         converge(&session, &file, None).await;
-        converge(&session, &original, None).await;
+        converge(&session, &with_owner("shop", original.clone()), None).await;
     }
 }
 
@@ -213,11 +225,11 @@ async fn pruning_deletes_only_what_is_asked_for_and_not_needed() {
         assert!(problems[0].message.contains("pruning would delete"), "{problems:?}");
     }
     let some = Scope { kinds: vec!["queue".to_owned()], prefix: "s".to_owned() };
-    let changes = converge(&session, &[], Some(&some)).await;
+    let changes = converge(&session, &edited("{ name = 'spare' },", ""), Some(&some)).await;
     assert_eq!(changes.iter().map(|it| it.definition.title()).collect::<Vec<_>>(), ["queue spare"]);
     assert_eq!(changes[0].report.data_loss, ["its messages are deleted"]);
     assert_eq!(changes[0].report.differences, ["messages: 0"]);
-    let changes = converge(&session, &[], Some(&all)).await;
+    let changes = converge(&session, &owned("shop", ""), Some(&all)).await;
     let mut routes =
         changes.iter().filter(|it| ["binding", "exchange"].contains(&it.definition.kind()));
     assert!(routes.all(|it| !it.report.data_loss.is_empty()));
@@ -236,7 +248,7 @@ async fn an_import_that_fails_or_is_interrupted_leaves_the_subject_writable() {
     assert_eq!(session.schema_config("x").await.unwrap().mode, Mode::ReadWrite);
     let import = ConfigChange { mode: Some(Some(Mode::Import)), force: true, ..Default::default() };
     session.alter_schema_config("order", import).await.unwrap();
-    converge(&session, &exported(&session).await, None).await;
+    converge(&session, &with_owner("shop", exported(&session).await), None).await;
     assert_eq!(session.schema_config("order").await.unwrap().mode, Mode::ReadWrite);
 }
 
@@ -247,7 +259,7 @@ async fn only_an_administrator_applies_and_each_change_is_audited() {
     let node = TestNode::start(config).await;
     let rules = "rule = [{ who = 'eve', allow = ['all'], kind = 'any', name = '*' },
         { who = 'eve', deny = ['all'], kind = 'queue', name = 'secret' }]";
-    converge(&node.session(), &texts(rules), None).await;
+    converge(&node.session(), &owned("shop", rules), None).await;
     assert_eq!(audit.take(&node.broker).iter().filter(|it| it.contains("add_rule")).count(), 2);
     let login = node.broker.authenticator().authenticate(Credentials::Certificate("eve"), None);
     let eve = node.broker.session(Listener::unnamed(Protocol::Grpc), login.await.unwrap().client);

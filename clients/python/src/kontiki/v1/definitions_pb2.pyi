@@ -81,8 +81,9 @@ class PlanDefinitionsRequest(google.protobuf.message.Message):
     def definitions(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]: ...
     @property
     def prune(self) -> global___DefinitionScope:
-        """Also delete the objects in this scope that have no definition. Regardless of this field,
-        an owner's rules, bindings and permissions without a definition are deleted.
+        """Also delete the owner's objects in this scope that have no definition. Regardless of this
+        field, its rules, bindings and permissions without a definition are deleted. This field and
+        those kinds require an owner: the text {"owner": {"name": "shop"}} among the definitions.
         """
 
     def __init__(

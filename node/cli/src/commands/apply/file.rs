@@ -17,7 +17,8 @@ use crate::commands::schema::input::{display, read_text};
 const ERRORS_MAX: usize = 100;
 /// The keys of a table with a longer name get the line of their definition.
 const TABLE_NAME_BYTES_MAX: usize = 255;
-const HEADER: &str = "# Definitions for `kontiki apply`.\n";
+const HEADER: &str = "# Definitions for `kontiki apply`. With rules, bindings or permissions, add \
+                      the line\n# owner = \"NAME\", with a name that no other file uses.\n";
 
 /// A byte offset in a section, and the error there.
 type Fault = (usize, String);
@@ -79,15 +80,23 @@ fn read(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
 
 impl File {
     /// Returns the file, and the texts to plan: its definitions, followed by its owner.
-    pub(super) fn read(path: &Path) -> Result<(Self, Vec<String>), CommandError> {
+    pub(super) fn read(
+        path: &Path,
+        default_owner: Option<String>,
+    ) -> Result<(Self, Vec<String>), CommandError> {
         let memory_bytes = kontiki_server::usable_memory();
         let text = read(path, bytes_max(memory_bytes))?;
-        let (file, texts, errors) = Self::parse(path, &text, memory_bytes);
+        let (file, texts, errors) = Self::parse(path, &text, default_owner, memory_bytes);
         refuse(&errors).map(|()| (file, texts))
     }
 
-    fn parse(path: &Path, text: &str, memory_bytes: usize) -> (Self, Vec<String>, Vec<String>) {
-        let mut parser = Parser { bytes_max: bytes_max(memory_bytes), ..Parser::default() };
+    fn parse(
+        path: &Path,
+        text: &str,
+        owner: Option<String>,
+        memory_bytes: usize,
+    ) -> (Self, Vec<String>, Vec<String>) {
+        let mut parser = Parser { owner, bytes_max: bytes_max(memory_bytes), ..Parser::default() };
         let sections = sections::split(text, memory_bytes).unwrap_or_else(|(offset, error)| {
             parser.errors.push((text[..offset].matches('\n').count() + 1, error));
             Vec::new()
@@ -247,7 +256,7 @@ mod tests {
     const QUEUE: &str = "# jobs\n[[queue]]\nname = 'a'\n";
 
     fn parse(text: &str) -> (File, Vec<String>) {
-        let (file, _, errors) = File::parse(Path::new("f"), text, MEMORY_BYTES_MIN);
+        let (file, _, errors) = File::parse(Path::new("f"), text, None, MEMORY_BYTES_MIN);
         (file, errors)
     }
 
@@ -255,7 +264,11 @@ mod tests {
     fn the_owner_follows_the_definitions() {
         let text = format!("owner = 'a'\nprevious_owner = 'b'\n{QUEUE}");
         let expected = [r#"{"queue":{"name":"a"}}"#, r#"{"owner":{"name":"a","previous":"b"}}"#];
-        assert_eq!(File::parse(Path::new("f"), &text, MEMORY_BYTES_MIN).1, expected);
+        let texts = |text: &str, default: &str| {
+            File::parse(Path::new("f"), text, Some(default.to_owned()), MEMORY_BYTES_MIN).1
+        };
+        assert_eq!(texts(&text, "chart"), expected);
+        assert_eq!(texts(&text.replace("owner = 'a'", ""), "a"), expected);
         for wrong in ["owner = 1", "[[owner]]", "previous_owner = 'b'"] {
             assert_eq!(parse(wrong).1.len(), 1, "{wrong}");
         }
@@ -287,7 +300,7 @@ mod tests {
     #[test]
     fn more_memory_admits_a_larger_file() {
         let text = format!("role = [{}]", "{name='a'},".repeat(50_000));
-        let (file, _, errors) = File::parse(Path::new("f"), &text, 2 * MEMORY_BYTES_MIN);
+        let (file, _, errors) = File::parse(Path::new("f"), &text, None, 2 * MEMORY_BYTES_MIN);
         assert_eq!((file.entries.len(), errors.len()), (50_000, 0));
         assert_eq!([1, 2, 99].map(|it| bytes_max(it * MEMORY_BYTES_MIN) >> 20), [32, 64, 64]);
     }
@@ -332,7 +345,7 @@ mod tests {
             let file = format!("\u{feff}{}", render(&[definition]).unwrap().replace('\n', "\r\n"));
             let bytes: Vec<u8> = file.encode_utf16().flat_map(u16::to_le_bytes).collect();
             std::fs::write(&path, bytes).unwrap();
-            assert_eq!(File::read(&path).unwrap().1, [expected]);
+            assert_eq!(File::read(&path, None).unwrap().1, [expected]);
         }
     }
 }

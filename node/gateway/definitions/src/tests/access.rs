@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_broker::access::{Kind as Resource, Right, UserChange};
+use kontiki_broker::access::{Kind as Resource, LoginKind, Right, UserChange};
 
 use super::sequences::draw;
 use super::*;
@@ -85,9 +85,11 @@ fn titles<'a>(all: impl IntoIterator<Item = &'a Definition>) -> BTreeSet<String>
 /// Returns the rights that the node grants, as the object, the user and the right.
 fn rights(node: &TestNode) -> BTreeSet<(String, &'static str, &'static str)> {
     let mut all = BTreeSet::new();
+    let login = |user| if user == "bob" { LoginKind::Password } else { LoginKind::Certificate };
     for (user, (kind, name)) in USERS.into_iter().flat_map(|user| DATA.map(|it| (user, it))) {
+        let client = node.broker.authenticator().client_of(user, login(user));
         for right in [Right::Read, Right::Write, Right::Delete] {
-            if node.broker.authenticator().explain(user, right, kind, name).is_allowed {
+            if client.as_ref().is_ok_and(|it| it.allowed(right, kind, name)) {
                 all.insert((format!("{kind} {name}"), user, right.name()));
             }
         }
@@ -211,7 +213,10 @@ async fn removing_a_policy_opens_the_queue_of_its_dead_letters() {
     deploy(&node.session(), &file(base), None).await;
     policies::set_policy(&node, json!({ "dead-letter-exchange": "amq.fanout" })).await;
     let scope = Scope { kinds: vec!["parameter".to_owned()], prefix: String::new() };
-    let plan = crate::plan(&node.session(), &[], Some(&scope)).await.unwrap().unwrap();
+    let policy = export(&node.session(), &scope).await.unwrap()[0].to_json();
+    converge(&node.session(), &with_owner("policies", vec![policy]), None).await;
+    let empty = owned("policies", "");
+    let plan = crate::plan(&node.session(), &empty, Some(&scope)).await.unwrap().unwrap();
     assert!(lines(&plan.opened).contains(&"queue dead: allows read for user:bob".to_owned()));
 }
 
@@ -287,14 +292,14 @@ async fn a_plan_names_a_feed_without_its_queue_and_the_rules_of_a_previous_owner
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_file_without_an_owner_names_the_former_permission_and_a_misspelled_everybody() {
+async fn a_plan_names_a_similar_permission_without_an_owner_and_a_misspelled_everybody() {
     let session = start().await;
     let [_, eve, _, ann] = PARTS[4] else { panic!("four permissions") };
-    converge(&session, &texts(&eve.replace("; ", "\n")), None).await;
-    let changes = converge(&session, &texts(&ann.replace("; ", "\n")), None).await;
+    create(&session, &eve.replace("; ", "\n")).await;
+    let changes = converge(&session, &file(ann), None).await;
     assert!(changes[0].report.warnings[0].contains(r#"stays: parameter permission "eve""#));
     let rule = "rule = [{ who = 'Everybody', deny = ['read'], kind = 'topic', name = 'cards' }]";
     assert!(
-        converge(&session, &texts(rule), None).await[0].report.warnings[0].contains("everybody")
+        converge(&session, &file(rule), None).await[0].report.warnings[0].contains("everybody")
     );
 }

@@ -19,14 +19,40 @@ fn rule(rights: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_edited_rule_is_replaced_with_an_owner_and_named_without_one() {
+async fn a_file_that_could_not_withdraw_access_is_refused() {
+    let session = start().await;
+    let binding = format!("{SHOP}\nbinding = [{{ exchange = 'amq.topic', queue = 'jobs' }}]");
+    let permission = r#"[[parameter]]
+        kind = 'permission'
+        vhost = '/'
+        name = 'eve'
+        value = '{"configure": "", "write": "", "read": ".*"}'"#;
+    let all = Scope::default();
+    for (file, prune) in [(DENY, None), (&binding, None), (permission, None), (SHOP, Some(&all))] {
+        let message = refusal(&session, &texts(file), prune).await;
+        assert!(message.contains(r#"add the line owner = "NAME""#), "{message}");
+    }
+    converge(&session, &owned("shop", SHOP), None).await;
+    assert!(converge(&session, &texts(SHOP), None).await.is_empty());
+    // The owner is removed together with the last rule.
+    converge(&session, &owned("shop", &format!("{SHOP}\n{}", rule("'read'"))), None).await;
+    assert!(refusal(&session, &texts(SHOP), None).await.contains(r#"owner = "shop""#));
+}
+
+#[tokio::test(start_paused = true)]
+async fn adopting_a_rule_names_its_earlier_forms() {
+    let (session, narrow) = (start().await, rule("'read'"));
+    create(&session, &rule("'read', 'write'")).await;
+    create(&session, &narrow).await;
+    let changes = converge(&session, &owned("shop", &narrow), None).await;
+    assert!(changes[0].report.warnings[0].ends_with(r#"rule allow ann read,write queue "a*""#));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_edited_rule_is_replaced() {
     let (wide, narrow) = (rule("'read', 'write'"), rule("'read'"));
     let session = start().await;
-    converge(&session, &texts(&wide), None).await;
-    let changes = converge(&session, &texts(&narrow), None).await;
-    assert!(changes[0].report.warnings[0].ends_with(r#"rule allow ann read,write queue "a*""#));
-
-    let session = start().await;
+    create(&session, &wide).await;
     converge(&session, &owned("shop", &wide), None).await;
     let changes = converge(&session, &owned("shop", &narrow), None).await;
     let expected =
@@ -45,7 +71,6 @@ async fn pruning_deletes_only_the_objects_of_the_same_owner() {
     assert!(converge(&session, &owned("shop", ""), None).await.is_empty());
     let foreign = apply(&session, &texts(SHOP)[0], true, true).await.unwrap_err();
     assert!(foreign.detail.contains(r#"belongs to the owner "shop""#), "{foreign}");
-    assert_eq!(titles(&converge(&session, &[], Some(&all)).await), ["-queue client"]);
     let changes = converge(&session, &owned("shop", ""), Some(&all)).await;
     assert_eq!(titles(&changes), ["-queue jobs", "-topic cards"]);
     let changes = converge(&session, &owned("audit", ""), None).await;
@@ -54,18 +79,11 @@ async fn pruning_deletes_only_the_objects_of_the_same_owner() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pruning_a_deny_rule_without_an_owner_needs_consent() {
-    let session = start().await;
-    converge(&session, &texts(DENY), None).await;
-    let error = apply(&session, &texts(DENY)[0], true, false).await.unwrap_err();
-    assert_eq!(error.kind, Kind::Conflict);
-    assert_eq!(converge(&session, &[], Some(&Scope::default())).await[0].report.data_loss.len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
 async fn deleting_a_deny_rule_that_the_file_has_not_created_needs_consent() {
     let session = start().await;
-    converge(&session, &texts(DENY), None).await;
+    create(&session, DENY).await;
+    let error = apply(&session, &texts(DENY)[0], true, false).await.unwrap_err();
+    assert_eq!(error.kind, Kind::Conflict);
     converge(&session, &owned("shop", DENY), None).await;
     assert_eq!(converge(&session, &owned("shop", ""), None).await[0].report.data_loss.len(), 1);
 }

@@ -74,30 +74,29 @@ fn generate(state: &mut u64) -> String {
 }
 
 /// Applies a file with pruning, and returns the cluster's export.
-async fn deploy(session: &Session, file: &str, has_owner: bool) -> Vec<String> {
-    let texts = if has_owner { owned("shop", file) } else { texts(file) };
-    converge(session, &texts, Some(&Scope::default())).await;
+async fn deploy(session: &Session, file: &str) -> Vec<String> {
+    converge(session, &owned("shop", file), Some(&Scope::default())).await;
     exported(session).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_file_gives_the_same_cluster_whatever_was_deployed_before() {
     for seed in 0..SEEDS {
-        let (session, mut state, has_owner) = (start().await, seed, seed % 2 == 0);
+        let (session, mut state) = (start().await, seed);
         converge(&session, &owned("audit", OTHER), None).await;
         let others = exported(&session).await;
         let mut old = generate(&mut state);
-        let mut before = deploy(&session, &old, has_owner).await;
+        let mut before = deploy(&session, &old).await;
         for _ in 0..DEPLOYMENTS {
             let new = generate(&mut state);
             let context = format!("seed {seed}:\n{old}\n\nthen:\n{new}");
-            let after = deploy(&session, &new, has_owner).await;
+            let after = deploy(&session, &new).await;
             assert_eq!(after.len(), texts(&new).len() + others.len(), "{context}");
-            assert_eq!(deploy(&session, &old, has_owner).await, before, "{context}");
-            assert_eq!(deploy(&session, &new, has_owner).await, after, "{context}");
+            assert_eq!(deploy(&session, &old).await, before, "{context}");
+            assert_eq!(deploy(&session, &new).await, after, "{context}");
             (old, before) = (new, after);
         }
-        assert_eq!(deploy(&session, "", has_owner).await, others, "seed {seed}");
+        assert_eq!(deploy(&session, "").await, others, "seed {seed}");
     }
 }
 
@@ -105,8 +104,8 @@ async fn a_file_gives_the_same_cluster_whatever_was_deployed_before() {
 async fn a_deleted_version_cannot_get_another_schema() {
     let session = start().await;
     let file = "schema = [{ subject = 's', version = 1, format = 'avro', text = '\"int\"' }]";
-    deploy(&session, file, true).await;
-    deploy(&session, "", true).await;
+    deploy(&session, file).await;
+    deploy(&session, "").await;
     let other = texts(&file.replace("int", "long"));
     assert!(refusal(&session, &other, None).await.contains("add this one as version 2"));
 }
